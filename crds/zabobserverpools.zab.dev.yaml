@@ -305,6 +305,34 @@ spec:
                       volumes.
                     type: string
                 type: object
+              waits:
+                description: All current waits and failed steps, for programs.
+                items:
+                  description: A wait, or a step that failed.
+                  properties:
+                    pod:
+                      description: Name of the pod that the wait concerns.
+                      type: string
+                    reason:
+                      description: |-
+                        Reason, as in a condition. A step has `StepFailed` after an error, and `Applying` after a
+                        conflict.
+                      type: string
+                    since:
+                      description: Time at which the wait began.
+                      format: date-time
+                      type: string
+                    step:
+                      description: Kind and object of the step that failed, such as `evict/example-0`.
+                      type: string
+                    terminating:
+                      description: True if that pod should have terminated by now.
+                      type: boolean
+                  required:
+                  - reason
+                  - since
+                  type: object
+                type: array
             type: object
         required:
         - spec

@@ -445,7 +445,7 @@ async fn publish(
     if !context.guard.has_lease() {
         return Err(Error::LeaseLost);
     }
-    context.recorder.record_all(cluster, &events_for(before, after, outcome)).await;
+    context.recorder.record_all(cluster, &events_for(&cluster.spec, before, after, outcome)).await;
     if before != after {
         write_status(context, api, cluster, before, after).await?;
     }

@@ -8,18 +8,19 @@ mod standby;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::crd::ZabClusterStatus;
+use crate::crd::spec::ZabClusterSpec;
 use crate::crd::status::{HaltCause, MemberStatus, RolloutPhase};
 use crate::model::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 use crate::outcome::{Failure, Outcome};
-use crate::plan::auto_zones::TOO_FEW_ZONES;
 use crate::plan::recovery::SURVIVOR_RESTART_REASON;
-use crate::plan::step::{LeaderTransfer, RESTORE_REPLICAS, Step};
+use crate::plan::step::{LeaderTransfer, Purpose, Step};
 pub use event::{Event, EventType};
 use event::{normal, warning};
 
 /// Returns the events for one reconcile. Only transitions and executed steps produce events, so an
 /// unchanged state is never reported twice.
 pub fn events_for(
+    spec: &ZabClusterSpec,
     before: &ZabClusterStatus,
     after: &ZabClusterStatus,
     outcome: &Outcome,
@@ -49,8 +50,7 @@ pub fn events_for(
         }
         events.extend(for_server_step(step, "ZabCluster"));
     }
-    let is_new =
-        |failure: &&Failure| failure.kind.is_error() && !before.plan.contains(&failure.to_string());
+    let is_new = |it: &&Failure| it.kind.is_error() && !it.to_wait().is_in(&before.waits);
     for failure in outcome.failed.iter().filter(is_new) {
         events.push(Event {
             type_: EventType::Warning,
@@ -71,7 +71,7 @@ pub fn events_for(
             None => format!("Bootstrapping ensemble {id} (voters: {}).", after.members.len()),
         };
         events.push(normal(EventReason::EnsembleFounding, "Found", note));
-        events.extend(too_few_zones(after));
+        events.extend(too_few_zones(after).filter(|_| spec.auto_zones == Some(true)));
     }
     if after.bootstrapped && !before.bootstrapped && after.standby.is_none() {
         let note = match after.sites.is_empty() {
@@ -92,7 +92,7 @@ pub fn events_for(
 /// Returns the event for a step that voters and observers have in common. `kind` is the kind of
 /// their resource.
 pub(crate) fn for_server_step(step: &Step, kind: &str) -> Option<Event> {
-    if let Step::Patch { key, purpose: RESTORE_REPLICAS, .. } = step {
+    if let Step::Patch { key, purpose: Purpose::RestoreReplicas, .. } = step {
         let note = format!(
             "{key} was scaled directly, and the operator has restored its replicas. To stop all \
              servers, set spec.maintenance.stopped of the ZabCluster to true. To change their \
@@ -104,11 +104,12 @@ pub(crate) fn for_server_step(step: &Step, kind: &str) -> Option<Event> {
     Some(Event { pod, ..normal(EventReason::ServerRestart, "Restart", step.to_string()) })
 }
 
-/// Returns a warning if `spec.autoZones` has left a new ensemble without zones.
+/// Returns a warning if a new ensemble has no zones, and the zones of its nodes are unknown.
 fn too_few_zones(status: &ZabClusterStatus) -> Option<Event> {
-    let condition = status.conditions.iter().find(|it| it.message.starts_with(TOO_FEW_ZONES))?;
+    let condition = status.conditions.iter().find(|it| it.reason == Reason::NoZones.as_str())?;
     let reason = EventReason::Condition(ConditionType::ZoneFailureTolerant, ConditionStatus::False);
-    Some(warning(reason, "Found", condition.message.clone()))
+    let is_unplaced = status.members.iter().all(|member| member.node_zone.is_none());
+    is_unplaced.then(|| warning(reason, "Found", condition.message.clone()))
 }
 
 /// Returns a warning if `Stalled` became true or changed its reason.

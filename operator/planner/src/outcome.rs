@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use crate::crd::status::WaitSubject;
+use crate::model::reasons::Reason;
 use crate::names;
 use crate::observed::inventory::Kind;
 use crate::observed::memory::{LeaderRefusal, Memory};
-use crate::plan::step::{RECORD_PROMOTION, Step};
+use crate::plan::step::{Purpose, Step, Wait};
 
 /// The results of executing a plan's steps.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -52,7 +54,7 @@ impl Outcome {
                 failed,
                 Step::Create(_)
                     | Step::Replace { .. }
-                    | Step::Patch { purpose: RECORD_PROMOTION, .. }
+                    | Step::Patch { purpose: Purpose::RecordPromotion, .. }
                     | Step::Reconfigure(_)
                     | Step::ChangeObservers(_)
                     | Step::QuorumWrite(_)
@@ -88,6 +90,15 @@ pub struct Failure {
     pub message: String,
     /// The class of the error.
     pub kind: FailureKind,
+}
+
+impl Failure {
+    /// Returns the failure as `status.waits` records it.
+    pub fn to_wait(&self) -> Wait {
+        let reason = if self.kind.is_error() { Reason::StepFailed } else { Reason::Applying };
+        let subject = WaitSubject { step: Some(self.step.id()), ..WaitSubject::default() };
+        Wait { subject, ..Wait::new(reason, self.to_string()) }
+    }
 }
 
 impl fmt::Display for Failure {

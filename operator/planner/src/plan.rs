@@ -6,6 +6,8 @@
 //! steps, it always has a wait that says why.
 
 pub mod format;
+pub mod wait;
+
 pub mod step;
 
 pub mod claim_annotations;

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::crd::ZabClusterStatus;
-use crate::crd::status::{LeaderStatus, MemberStatus, Role, StorageStatus};
+use crate::crd::status::{LeaderStatus, MemberStatus, Role, StorageStatus, WaitStatus};
 use crate::model::reasons::{ConditionType, Reason};
 use crate::names;
 use crate::observed::inventory::Inventory;
@@ -23,7 +23,7 @@ use crate::observed::server_report::WaitReason;
 use crate::outcome::{Failure, Outcome};
 use crate::plan::bootstrap::rebuild_members;
 use crate::plan::storage::{volume_probe, volume_replacement};
-use crate::plan::{Plan, Report};
+use crate::plan::{Plan, Report, wait};
 use crate::stored::members_json::Fence;
 pub(crate) use conditions::finding::Finding;
 
@@ -82,6 +82,7 @@ pub fn status(
         backup: None,
         standby: standby::status(report, inventory),
         plan: plan_lines(plan, outcome),
+        waits: Vec::new(),
         conditions: Vec::new(),
     };
     // If the ensemble or its pods could not be read, these fields keep their recorded values.
@@ -100,8 +101,28 @@ pub fn status(
     }
     let mut findings = conditions::findings(inventory, plan, outcome, &status);
     from_backup::show_progress(report, &mut findings);
+    status.waits = waits(report, outcome, &findings, &recorded.waits, now);
     status.conditions = merge(&recorded.conditions, findings, desired.generation, now);
     status
+}
+
+/// Returns `status.waits`. It keeps the cause of `Stalled` while that is briefly absent, as between
+/// two crashes of a server.
+fn waits(
+    report: &Report,
+    outcome: &Outcome,
+    findings: &[Finding],
+    recorded: &[WaitStatus],
+    now: Timestamp,
+) -> Vec<WaitStatus> {
+    let all = outcome.failed.iter().map(Failure::to_wait).chain(report.waits.clone());
+    let mut waits = wait::to_status(&Vec::from_iter(all), recorded, now);
+    let stalled = findings.iter().find(|it| it.type_ == ConditionType::Stalled);
+    let is_cause = |it: &&WaitStatus| stalled.is_some_and(|by| by.reason.as_str() == it.reason);
+    if !waits.iter().any(|it| is_cause(&it)) {
+        waits.extend(recorded.iter().filter(is_cause).cloned());
+    }
+    waits
 }
 
 fn plan_lines(plan: &Plan, outcome: &Outcome) -> Vec<String> {

@@ -358,14 +358,16 @@ impl Goal {
     }
 }
 
-/// The plan has the refusal too, because `Stalled` shows only one of several causes.
+/// `Stalled` shows only one of several causes, so this also looks at the waits.
 fn recovery_refusal(ensemble: &Ensemble) -> Option<String> {
-    let mut waits = ensemble.status.plan.iter().filter_map(|line| line.strip_prefix("waiting: "));
-    let stalled = ensemble.true_condition(ConditionType::Stalled);
-    let stalled = stalled.filter(|stalled| stalled.reason == Reason::RecoveryRefused.as_str());
-    let message = waits
-        .find(|wait| wait.starts_with("The recovery (spec.recovery) is blocked"))
-        .or(stalled.map(|stalled| stalled.message.as_str()))?;
+    let (status, refused) = (&ensemble.status, Reason::RecoveryRefused.as_str());
+    // Released operators without `status.waits` have exactly this line. They no longer change.
+    let is_released = |line: &String| line.starts_with("waiting: The recovery (spec.recovery) is");
+    let is_waiting = status.waits.iter().any(|wait| wait.reason == refused)
+        || status.waits.is_empty() && status.plan.iter().any(is_released);
+    let stalled = ensemble.true_condition(ConditionType::Stalled).filter(|it| it.reason == refused);
+    let message = stalled.map(|it| it.message.clone());
+    let message = message.or_else(|| is_waiting.then(|| status.plan.join(" ")))?;
     let flags = "The flags --survivor and --force set the fields of those names in spec.recovery.";
     Some(format!("{message} {flags}"))
 }

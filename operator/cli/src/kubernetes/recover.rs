@@ -254,5 +254,14 @@ mod tests {
         assert!(matches!(&outcome, Outcome::Failed(cause) if cause.contains(advice)));
         assert_eq!(change.cleanup(&outcome), Some(json!({ "recovery": null })));
         assert_eq!(change.cleanup(&Outcome::Pending), None);
+        for (reason, is_refused) in [("RecoveryRefused", true), ("NoQuorum", false)] {
+            let reworded = example(|object| {
+                set_condition(object, "Ready", "False", "DataLost");
+                object["status"]["plan"] = json!(["other words"]);
+                object["status"]["waits"] =
+                    json!([{ "reason": reason, "since": "2027-01-01T00:00:00Z" }]);
+            });
+            assert_eq!(matches!(change.goal.outcome(&reworded), Outcome::Failed(_)), is_refused);
+        }
     }
 }

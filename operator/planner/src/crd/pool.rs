@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::spec::{Claim, ClientService, Resources};
-use super::status::StorageStatus;
+use super::status::{StorageStatus, WaitStatus};
 
 /// The desired state of a pool of observers: servers that serve clients but do not vote.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -146,6 +146,9 @@ pub struct ZabObserverPoolStatus {
     /// Failed steps and current waits, at most five lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<String>,
+    /// All current waits and failed steps, for programs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits: Vec<WaitStatus>,
     /// When a waiting pool last made progress. The deadlines of the Stalled condition count from
     /// this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,8 +2,9 @@
 //!
 //! The status is not an instruction. The operator reads parts of it back: `bootstrapped` and
 //! [`RolloutStatus`], which can only make it do less; `operator` and `contender`, to settle which
-//! operator manages the resource; the ids and image defaults, to rebuild lost ConfigMaps; and
-//! [`StorageStatus`], without which it replaces no volume.
+//! operator manages the resource; the ids and image defaults, to rebuild lost ConfigMaps;
+//! [`StorageStatus`], without which it replaces no volume; and [`WaitStatus`], to know what it has
+//! already reported. No decision depends on a message.
 
 #![expect(unreachable_pub, reason = "the derive copies each struct into a function")]
 
@@ -107,6 +108,9 @@ pub struct ZabClusterStatus {
     /// Failed steps, restarts that were just started, and current waits, at most five lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<String>,
+    /// All current waits and failed steps, for programs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits: Vec<WaitStatus>,
     /// Conditions of the ensemble.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -143,6 +147,40 @@ impl ZabClusterStatus {
     /// Returns the CAs that clients must trust, as PEM.
     pub fn ca_bundle(&self) -> Option<&str> {
         self.tls.as_ref()?.ca_bundle.as_deref()
+    }
+}
+
+/// A wait, or a step that failed.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitStatus {
+    /// Reason, as in a condition. A step has `StepFailed` after an error, and `Applying` after a
+    /// conflict.
+    pub reason: String,
+    /// What the wait concerns.
+    #[serde(flatten)]
+    pub subject: WaitSubject,
+    /// Time at which the wait began.
+    pub since: Time,
+}
+
+/// What a wait concerns. The default is the whole resource.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitSubject {
+    /// Name of the pod that the wait concerns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
+    /// True if that pod should have terminated by now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub terminating: bool,
+    /// Kind and object of the step that failed, such as `evict/example-0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+}
+
+impl WaitSubject {
+    /// Returns the subject for the pod `name`.
+    pub fn pod(name: &str, terminating: bool) -> Self {
+        Self { pod: Some(name.to_owned()), terminating, step: None }
     }
 }
 

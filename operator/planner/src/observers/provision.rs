@@ -259,17 +259,9 @@ fn plan_volumes(
 /// Reports observers on dead nodes, and observers on another server's volume, which may hold the
 /// last copy of a voter's data.
 fn report_blocked_observers(voters: &Report, state: &mut PoolState) {
-    let desired = &voters.desired;
-    let is_overdue = |it: &&Server| {
-        timing::is_termination_overdue(desired, it, &voters.ages, &state.recorded.plan)
-    };
-    let overdue: Vec<String> = state
-        .servers
-        .iter()
-        .filter(is_overdue)
-        .map(|it| timing::stuck_terminating_message(desired, it))
-        .collect();
-    overdue.into_iter().for_each(|message| state.wait(Reason::CannotStart, message));
+    let (desired, recorded) = (&voters.desired, &state.recorded.waits);
+    let overdue = |it| timing::overdue_termination(desired, it, &voters.ages, recorded);
+    state.waits.extend(state.servers.iter().filter_map(overdue));
     let misplaced = state.servers.iter().find(|it| it.is_misplaced()).and_then(Server::problem);
     if let Some(problem) = misplaced {
         let advice = "Reattach its own volume, or delete its PVC and its pod while the ensemble \

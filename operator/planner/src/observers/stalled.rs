@@ -19,9 +19,8 @@ pub(super) fn cause(state: &PoolState, failed: &[&Failure]) -> Option<Wait> {
     if state.waits.iter().any(|wait| wait.reason.rule() == Rule::Requested) {
         return None;
     }
-    let mut lines = failed.iter().map(ToString::to_string);
-    let repeated = lines.find(|line| state.recorded.plan.contains(line));
-    let failure = repeated.map(|line| Wait::new(Reason::StepFailed, line));
+    let repeated = failed.iter().map(|it| it.to_wait()).find(|it| it.is_in(&state.recorded.waits));
+    let failure = repeated.map(|wait| Wait { reason: Reason::StepFailed, ..wait });
     failure.or_else(|| state.waits.first().cloned())
 }
 
@@ -32,7 +31,7 @@ pub(super) fn last_progress(state: &PoolState, up: i32, now: Timestamp) -> Time 
     let unproven = Reason::StorageClassUnproven;
     let is_probe_new = state.waits.first().is_some_and(|wait| wait.reason == unproven)
         && recorded.conditions.iter().all(|it| it.reason != unproven.as_str())
-        && !recorded.plan.iter().any(|line| line.starts_with("failed"));
+        && recorded.waits.iter().all(|it| it.reason != Reason::StepFailed.as_str());
     let has_progressed = recorded.observed_generation != Some(state.pool.generation)
         || up > recorded.ready_replicas
         || is_probe_new;

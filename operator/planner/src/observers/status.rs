@@ -11,6 +11,7 @@ use crate::names;
 use crate::outcome::{Failure, Outcome};
 use crate::plan::step::Step;
 use crate::plan::storage::volume_probe;
+use crate::plan::wait::{self, Wait};
 use crate::status::{Finding, PLAN_LINES_MAX, merge};
 
 use super::pool_state::PoolState;
@@ -56,6 +57,7 @@ pub fn status(
     };
     let waiting = cause(state, &failed).map(|it| (it, last_progress(state, count(up), now)));
     let stalled = stalled(waiting.as_ref(), now);
+    let all = Vec::from_iter(failed.iter().map(|it| it.to_wait()).chain(state.waits.clone()));
     ZabObserverPoolStatus {
         observed_generation: Some(pool.generation),
         replicas: count(state.servers.len()),
@@ -63,6 +65,7 @@ pub fn status(
         selector: Some(names::selector(&names::pool_selector(cluster, &pool.name))),
         storage: volume_probe::recorded_classes(pool.classes.clone(), state.may_have_probe),
         plan: lines.chain(waits).chain(warnings).take(PLAN_LINES_MAX).collect(),
+        waits: wait::to_status(&all, &state.recorded.waits, now),
         last_progress_time: waiting.map(|(_, since)| since),
         conditions: merge(&state.recorded.conditions, vec![finding, stalled], pool.generation, now),
     }
@@ -90,6 +93,7 @@ pub fn without_ensemble(pool: &ZabObserverPool, now: Timestamp) -> ZabObserverPo
             &pool.name_any(),
         ))),
         plan: vec![format!("waiting: {message}")],
+        waits: wait::to_status(&[Wait::new(Reason::NoEnsemble, message)], &recorded.waits, now),
         conditions: merge(&recorded.conditions, findings.into(), generation, now),
         ..recorded
     }

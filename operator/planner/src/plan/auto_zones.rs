@@ -22,8 +22,6 @@ use crate::observed::nodes::{Node, Nodes, Unread};
 
 /// Three zones let every allowed number of voters above one survive the loss of a zone.
 pub const ZONES: usize = 3;
-/// The start of the message about an ensemble that got no zones. An event repeats that message.
-pub const TOO_FEW_ZONES: &str = "spec.autoZones did not find three zones at the bootstrap";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The length of `spec.zones[].name`.
 const NAME_CHARS_MAX: usize = 11;

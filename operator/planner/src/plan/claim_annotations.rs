@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::step::Step;
+use super::step::{Purpose, Step};
 use crate::crd::spec::Claim;
 use crate::model::desired::Desired;
 use crate::model::ensemble::{Configuration, Ensemble, Member};
@@ -152,7 +152,7 @@ pub fn annotate<'a>(
             patch["metadata"]["annotations"][names::SOURCE_ANNOTATION] = json!(source);
         }
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() };
-        Step::Patch { key, patch, purpose: "annotate" }
+        Step::Patch { key, patch, purpose: Purpose::Other("annotate") }
     })
 }
 

@@ -8,7 +8,7 @@ use crate::model::drift;
 use crate::names;
 use crate::objects;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
-use crate::plan::step::Step;
+use crate::plan::step::{Purpose, Step};
 
 /// The annotation with a hash of the metadata that was added. It keeps the operator from undoing a
 /// webhook's change again and again.
@@ -35,5 +35,5 @@ fn patch(desired: &Desired, kind: Kind, live: &Value) -> Option<Step> {
     patch["metadata"]["uid"] = metadata["uid"].clone();
     patch["metadata"]["annotations"][ADDED_ANNOTATION] = json!(hash);
     let key = ObjectKey { kind, name: metadata["name"].as_str()?.to_owned() };
-    Some(Step::Patch { key, patch, purpose: "add spec.commonMetadata to" })
+    Some(Step::Patch { key, patch, purpose: Purpose::Other("add spec.commonMetadata to") })
 }

@@ -117,11 +117,8 @@ pub fn stop(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     provision::clean_up(context, rollout, builder);
     builder.waits.retain(|wait| wait.reason != Reason::Founding);
     builder.waits.insert(0, stop_progress(context));
-    for server in
-        context.servers.iter().filter(|server| timing::is_stuck_terminating(context, server))
-    {
-        builder.wait(Reason::CannotStart, timing::terminating_message(context, server));
-    }
+    let stuck = context.servers.iter().filter_map(|it| timing::stuck_terminating(context, it));
+    builder.waits.extend(stuck);
 }
 
 /// Returns the `Stopping` or `Stopped` wait. The ensemble is stopped when no pod exists and none

@@ -14,7 +14,7 @@ use super::rollout::RolloutState;
 use super::rollout::password;
 use super::rollout::restart_requests;
 use super::site_gate;
-use super::step::{PlanBuilder, RESTORE_REPLICAS, Step};
+use super::step::{PlanBuilder, Purpose, Step};
 use super::storage::volume_replacement;
 use super::timing::{self, STUCK_SECONDS};
 use crate::crd::spec::Mode;
@@ -248,7 +248,7 @@ pub fn correct_drift(object: Object, live: &Value) -> Option<Step> {
             patch["metadata"][name] = live["metadata"][name].clone();
         }
         let purpose = "revert external changes to";
-        return Some(Step::Patch { key: object.key, patch, purpose });
+        return Some(Step::Patch { key: object.key, patch, purpose: Purpose::Other(purpose) });
     }
     if object.is_covered_by(live) {
         return None;
@@ -256,7 +256,7 @@ pub fn correct_drift(object: Object, live: &Value) -> Option<Step> {
     if is_scaled_by_hand(&object, live) {
         let spec = json!({ "replicas": object.value["spec"]["replicas"] });
         let patch = json!({ "metadata": objects::version(live).metadata(), "spec": spec });
-        return Some(Step::Patch { key: object.key, patch, purpose: RESTORE_REPLICAS });
+        return Some(Step::Patch { key: object.key, patch, purpose: Purpose::RestoreReplicas });
     }
     Some(Step::Apply(object.updating(live)))
 }
@@ -301,7 +301,7 @@ pub fn adopt(desired: &Desired, inventory: &Inventory, builder: &mut PlanBuilder
         builder.step(Step::Patch {
             key: ObjectKey { kind: Kind::ConfigMap, name },
             patch: json!({ "metadata": metadata }),
-            purpose: "adopt",
+            purpose: Purpose::Other("adopt"),
         });
     }
 }

@@ -10,7 +10,7 @@ use crate::crd::spec::Mode;
 use crate::model::desired::Desired;
 use crate::objects;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
-use crate::plan::step::Step;
+use crate::plan::step::{Purpose, Step};
 
 /// Returns the steps that add missing PVCs to the owners of the Secrets. No other step depends on
 /// them. The garbage collector removes the references to deleted PVCs.
@@ -46,6 +46,6 @@ fn add_volumes(secret: &Value, inventory: &Inventory) -> Option<Step> {
     (!missing.is_empty()).then_some(Step::Patch {
         key,
         patch,
-        purpose: "add the PVCs as owners of",
+        purpose: Purpose::Other("add the PVCs as owners of"),
     })
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+pub use super::wait::Wait;
 use crate::crd::spec::ClientTlsMode;
+use crate::crd::status::WaitSubject;
 use crate::model::ensemble::Member;
 use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
@@ -17,10 +19,6 @@ use crate::observed::quorum_view::LeaderView;
 use crate::observed::server::Server;
 use crate::stored::sites_json::SharedState;
 
-/// The purpose of the patch that undoes `kubectl scale` on a StatefulSet.
-pub const RESTORE_REPLICAS: &str = "restore the replicas of";
-/// The purpose of the patch that must precede a promotion or its cancellation.
-pub const RECORD_PROMOTION: &str = "record the state of the promotion on";
 /// The cause of a leadership transfer that is retried on a schedule, and not by the next reconcile.
 pub const PREFERRED_ZONE: &str = "which is in one of spec.preferredLeaderZones";
 /// Like [`PREFERRED_ZONE`], for a transfer away from a tie-breaker.
@@ -63,8 +61,8 @@ pub enum Step {
         key: ObjectKey,
         /// A strategic merge patch that includes the UID and resourceVersion.
         patch: Value,
-        /// The verb phrase that precedes the object's name in messages.
-        purpose: &'static str,
+        /// What the patch does.
+        purpose: Purpose,
     },
     /// Generates a password in the Secret, if that is unchanged since it was read or is still
     /// missing.
@@ -92,6 +90,20 @@ pub enum Step {
         /// The resourceVersion that the decision was based on.
         resource_version: String,
     },
+}
+
+/// What a patch does. It is displayed as the verb phrase before the object's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Purpose {
+    /// The patch undoes `kubectl scale` on a StatefulSet.
+    #[error("restore the replicas of")]
+    RestoreReplicas,
+    /// The patch must precede a promotion or its cancellation.
+    #[error("record the state of the promotion on")]
+    RecordPromotion,
+    /// No decision depends on what the patch does.
+    #[error("{0}")]
+    Other(&'static str),
 }
 
 /// A write of a Secret with certificates.
@@ -306,20 +318,7 @@ impl Step {
     pub fn restart(&self) -> Option<&Restart> {
         match self {
             Self::Evict(restart) | Self::ReplaceIdle { restart, .. } => Some(restart),
-            Self::Create(_)
-            | Self::CheckAdmission(_)
-            | Self::Apply(_)
-            | Self::Replace { .. }
-            | Self::Delete { .. }
-            | Self::Orphan { .. }
-            | Self::Patch { .. }
-            | Self::GeneratePassword(_)
-            | Self::WriteCertificates(_)
-            | Self::Reconfigure(_)
-            | Self::ChangeObservers(_)
-            | Self::TransferLeadership(_)
-            | Self::QuorumWrite(_)
-            | Self::WriteShared(_) => None,
+            _ => None,
         }
     }
 
@@ -419,6 +418,22 @@ impl Step {
         }
     }
 
+    /// Returns the kind and the object of the step, which identify it in the status.
+    pub fn id(&self) -> String {
+        let object = match self {
+            Self::Create(Object { key, .. })
+            | Self::CheckAdmission(Object { key, .. })
+            | Self::Apply(Object { key, .. })
+            | Self::Replace { object: Object { key, .. }, .. }
+            | Self::Delete { key, .. }
+            | Self::Orphan { key, .. }
+            | Self::Patch { key, .. } => format!("/{}/{}", key.kind, key.name),
+            Self::WriteCertificates(write) => format!("/{}", write.object.key.name),
+            _ => self.restart().map(|it| format!("/{}", it.pod)).unwrap_or_default(),
+        };
+        format!("{}{object}", self.kind())
+    }
+
     /// Returns the label value for metrics.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -478,24 +493,6 @@ impl fmt::Display for Step {
     }
 }
 
-/// The reason why something is not done now. [`Reason::rule`] gives its deadline.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wait {
-    /// The machine-readable reason.
-    pub reason: Reason,
-    /// The message for the status, in full sentences.
-    pub message: String,
-    /// The server that the wait concerns, if any. Each server has its own deadline.
-    pub server: Option<ServerId>,
-}
-
-impl Wait {
-    /// Returns a wait that does not concern a single server.
-    pub fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), server: None }
-    }
-}
-
 /// Collects the steps and waits of a plan.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PlanBuilder {
@@ -543,6 +540,7 @@ impl PlanBuilder {
 
     /// Adds a wait that concerns one server.
     pub fn wait_for_server(&mut self, server: &Server, reason: Reason, message: String) {
-        self.waits.push(Wait { reason, message, server: Some(server.member.id) });
+        let subject = WaitSubject::pod(&server.member.pod, false);
+        self.waits.push(Wait { reason, message, server: Some(server.member.id), subject });
     }
 }

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::PlanContext;
+use super::wait::Wait;
+use crate::crd::status::{WaitStatus, WaitSubject};
 use crate::model::desired::Desired;
 use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
 use crate::observed::inventory::Readiness;
 use crate::observed::memory::Age;
 use crate::observed::server::{Server, ServerState};
@@ -123,36 +126,30 @@ pub fn is_pod_overdue_on_other_revision(
         && server.pending_revision.as_ref().is_some_and(|awaits| awaits != wanted)
 }
 
-/// Returns the message for a server whose pod is terminating, with advice if termination is
-/// overdue.
-pub fn terminating_message(context: &PlanContext<'_>, server: &Server) -> String {
-    match is_stuck_terminating(context, server) {
-        true => stuck_terminating_message(context.desired, server),
-        false => format!("{} is shutting down.", display_name(server)),
-    }
-}
-
 /// Whether the server's pod should have terminated by now. Its node is dead or unreachable, so
 /// nothing changes until the node returns or an administrator acts.
 pub fn is_stuck_terminating(context: &PlanContext<'_>, server: &Server) -> bool {
-    is_termination_overdue(context.desired, server, context.ages, &context.inventory.recorded.plan)
+    stuck_terminating(context, server).is_some()
 }
 
-/// Whether the pod of a voter or observer should have terminated by now, according to `ages` or
-/// because `recorded_plan` (the previous `status.plan`) already says so.
-pub fn is_termination_overdue(
+/// Returns the wait for a voter of which [`is_stuck_terminating`] is true.
+pub fn stuck_terminating(context: &PlanContext<'_>, server: &Server) -> Option<Wait> {
+    overdue_termination(context.desired, server, context.ages, &context.inventory.recorded.waits)
+}
+
+/// Returns a wait if the pod of a voter or observer should have terminated by now, according to
+/// `ages` or because the `recorded` waits already say so.
+pub fn overdue_termination(
     desired: &Desired,
     server: &Server,
     ages: &BTreeMap<ServerId, Age>,
-    recorded_plan: &[String],
-) -> bool {
-    let was_reported = || {
-        let message = stuck_terminating_message(desired, server);
-        recorded_plan.iter().any(|line| line.ends_with(&message))
-    };
-    let terminating_seconds = whole_seconds(ages, server, |age| age.stage);
-    server.state == ServerState::Terminating
-        && (terminating_seconds > termination_seconds_max(desired) || was_reported())
+    recorded: &[WaitStatus],
+) -> Option<Wait> {
+    let is_overdue =
+        whole_seconds(ages, server, |age| age.stage) > termination_seconds_max(desired);
+    (server.state == ServerState::Terminating)
+        .then(|| stuck_pod(desired, &server.member.pod, &display_name(server)))
+        .filter(|wait| is_overdue || wait.is_in(recorded))
 }
 
 /// Returns the seconds within which a deleted pod disappears if its node is healthy.
@@ -169,19 +166,15 @@ pub fn restarting<'a>(context: &PlanContext<'a>) -> Option<&'a Server> {
         .filter(|server| !is_stuck_terminating(context, server) && !is_pod_overdue(context, server))
 }
 
-/// Returns the message for a server that is stuck terminating.
-pub fn stuck_terminating_message(desired: &Desired, server: &Server) -> String {
-    stuck_pod_message(desired, &display_name(server))
-}
-
-/// Returns the message for a pod that is stuck terminating. The message starts with `subject`.
-pub fn stuck_pod_message(desired: &Desired, subject: &str) -> String {
+/// Returns the wait for a `pod` that is stuck terminating. The message starts with `name`.
+pub fn stuck_pod(desired: &Desired, pod: &str, name: &str) -> Wait {
     let grace = desired.servers.pods.termination_grace_period_seconds;
-    format!(
-        "{subject} is still terminating after its grace period of {grace} s. Its node may be \
+    let message = format!(
+        "{name} is still terminating after its grace period of {grace} s. Its node may be \
          unreachable and the server may still be running, so the operator does not force-delete \
          the pod. If the node is permanently gone, force-delete the pod."
-    )
+    );
+    Wait { subject: WaitSubject::pod(pod, true), ..Wait::new(Reason::CannotStart, message) }
 }
 
 /// Returns the subject for messages about a server, such as `Server 1 (example-0)`.

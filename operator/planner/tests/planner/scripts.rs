@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::ensemble::is_observer;
 use crate::json;
 use crate::standby;
-use crate::world::{ApiRead, CRASH_SECONDS, World, key};
+use crate::world::{ApiRead, CRASH_SECONDS, World, key, rewording};
 
 /// Defines a test for each directory of scripts.
 macro_rules! topics {
@@ -115,7 +115,7 @@ impl Runner for Script {
         if let Some(problem) = world.violation.take().or(world.servers.violation.take()) {
             return Err(problem.into());
         }
-        Ok(output)
+        Ok(rewording::restored(&output))
     }
 }
 
@@ -130,7 +130,7 @@ fn cluster(args: &mut ArgumentConsumer<'_>) -> Result<World, Box<dyn Error>> {
     let zones: Vec<_> =
         zones.split(',').filter(|z| !z.is_empty()).map(|z| json!({ "name": z })).collect();
     let spec = json!({ "replicas": voters, "zones": zones, "zoneFailurePolicy": policy });
-    Ok(World::new(spec))
+    Ok(World { is_reworded: true, ..World::new(spec) })
 }
 
 fn edit(world: &mut World, key: &str, value: &str) -> Result<(), Box<dyn Error>> {

@@ -4,6 +4,7 @@
 pub(crate) mod nodes;
 mod password;
 mod restores;
+pub(crate) mod rewording;
 
 mod scheduler;
 mod spares;
@@ -128,6 +129,8 @@ pub(crate) struct World {
     pub(crate) memory: Memory,
     /// Whether the operator crashes and restarts after each step, before it writes the status.
     pub(crate) crashes_after_each_step: bool,
+    /// Whether each status is stored with other messages.
+    pub(crate) is_reworded: bool,
     /// Whether steps and waits are printed.
     pub(crate) is_traced: bool,
     /// When the operator last transferred leadership. Reset when the members ConfigMap is lost.
@@ -218,6 +221,7 @@ impl World {
             servers_unreachable: false,
             memory: Memory::default(),
             crashes_after_each_step: false,
+            is_reworded: false,
             is_traced: false,
             leader_moved: None,
             proven: None,
@@ -368,7 +372,8 @@ impl World {
         if limit >= plan.steps.len() && !is_stale {
             let after = status(inventory, &plan, &outcome, clock.now);
             let before = &inventory.recorded;
-            let events = events_for(before, &after, &outcome);
+            let events = events_for(&self.cluster.spec, before, &after, &outcome);
+            let after = if self.is_reworded { rewording::reworded(&after) } else { after };
             self.events.extend(events.into_iter().map(|event| {
                 let mark = if event.type_ == EventType::Warning { "!" } else { "" };
                 format!("{mark}{}: {}", event.reason, event.note)
@@ -400,7 +405,7 @@ impl World {
         }
         let mut pods = self.pods.clone();
         pods.retain(|_, pod| pod.gone_at == Some(i64::MAX));
-        *self = Self { volumes, pods, now, servers, ..fresh };
+        *self = Self { volumes, pods, now, servers, is_reworded: self.is_reworded, ..fresh };
     }
 
     /// Returns the UID for the next ZabCluster of this name.

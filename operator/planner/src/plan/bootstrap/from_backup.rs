@@ -32,7 +32,7 @@ use crate::observed::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
 use crate::observed::inventory::{Inventory, Kind, ObjectKey, Volume};
 use crate::observed::server_report::ServerReport;
 use crate::plan::claim_annotations::{EnsembleAnnotations, annotate};
-use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::step::{PlanBuilder, Purpose, Step};
 use crate::stored::from_backup_json::{RestoreRecord, RestoreResult};
 
 /// The annotation of a PVC whose volume is being provisioned for a node.
@@ -356,7 +356,7 @@ impl<'a> Restore<'a> {
                 let annotations = &mut patch["metadata"]["annotations"];
                 annotations[names::RESTORE_PENDING_ANNOTATION] = Value::Null;
                 annotations[names::RESTORED_ANNOTATION] = json!(json!(record).to_string());
-                Some(Step::Patch { key, patch, purpose: "record the restore on" })
+                Some(Step::Patch { key, patch, purpose: Purpose::Other("record the restore on") })
             }
             _ => None,
         })

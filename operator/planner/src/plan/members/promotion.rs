@@ -27,7 +27,7 @@ use crate::observed::source_view::SourceView;
 use crate::observed::standby_report::{History, StandbyReport};
 use crate::plan::context::PlanContext;
 use crate::plan::recovery;
-use crate::plan::step::{PlanBuilder, RECORD_PROMOTION, Step};
+use crate::plan::step::{PlanBuilder, Purpose, Step};
 
 /// The delay between two observations while clients wait for a promotion, or soon may.
 pub const POLL: Duration = Duration::from_millis(150);
@@ -322,7 +322,7 @@ fn record_on_claims(
             },
         }});
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: names::volume_claim(pod) };
-        Some(Step::Patch { key, patch, purpose: RECORD_PROMOTION })
+        Some(Step::Patch { key, patch, purpose: Purpose::RecordPromotion })
     };
     context.servers.iter().filter_map(annotate).collect()
 }

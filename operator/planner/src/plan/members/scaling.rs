@@ -73,9 +73,7 @@ pub fn plan(
         return none;
     };
     let joining = change.joining.iter().filter_map(|id| context.server(*id));
-    for server in joining.filter(|server| timing::is_stuck_terminating(context, server)) {
-        builder.wait(Reason::CannotStart, timing::terminating_message(context, server));
-    }
+    builder.waits.extend(joining.filter_map(|server| timing::stuck_terminating(context, server)));
     let mut wait = |message: String| {
         builder.wait(Reason::MembersChange, format!("{} {message}", change.message()));
     };
@@ -311,7 +309,9 @@ fn reconfiguration(
             ServerState::Down(detail) => detail.clone(),
             ServerState::Missing => "it has no pod".to_owned(),
             ServerState::Terminating => {
-                return Err(Refusal(timing::terminating_message(context, server)));
+                let stuck = timing::stuck_terminating(context, server).map(|wait| wait.message);
+                let ending = || format!("{} is shutting down.", timing::display_name(server));
+                return Err(Refusal(stuck.unwrap_or_else(ending)));
             }
             ServerState::Up | ServerState::Unknown => "its state is unknown".to_owned(),
         };

@@ -20,7 +20,7 @@ use crate::plan::claim_annotations::{
     has_claims_since, has_new_claims, has_original_claims, originality,
 };
 use crate::plan::context::PlanContext;
-use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::step::{PlanBuilder, Purpose, Step};
 use crate::stored::members_json::{VolumeAnswer, VolumeKind};
 
 /// How often a pod is annotated again while its server has not read the members ConfigMap.
@@ -135,5 +135,5 @@ pub fn refresh_member_list(
         "annotations": { names::DIRECTIVE_ANNOTATION: format!("{subject}-{period}") },
     }});
     let key = ObjectKey { kind: Kind::Pod, name: server.member.pod.clone() };
-    Some(Step::Patch { key, patch, purpose: "refresh the member list of" })
+    Some(Step::Patch { key, patch, purpose: Purpose::Other("refresh the member list of") })
 }

@@ -20,7 +20,7 @@ use crate::observed::memory::LeaderRefusal;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
 use crate::plan::membership::Membership;
-use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::step::{PlanBuilder, Purpose, Step};
 use crate::plan::timing::{self, LOST_SECONDS};
 
 /// Returns the step that generates a new password. `live` is the Secret, if it exists.
@@ -79,7 +79,11 @@ pub fn repair(context: &PlanContext<'_>) -> Option<Step> {
         let stale_pods = running_pods(context)?;
         PasswordChange { fingerprint, stale_pods, was_rejected }.write(&mut patch);
     }
-    Some(Step::Patch { key: key(context), patch, purpose: "record the changed password in" })
+    Some(Step::Patch {
+        key: key(context),
+        patch,
+        purpose: Purpose::Other("record the changed password in"),
+    })
 }
 
 /// Whether requests as `super` should wait, because the leader is about to be restarted with the

@@ -17,7 +17,7 @@ use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::{Server, ServerState};
 use crate::plan::context::PlanContext;
 use crate::plan::format::{counted, list_servers};
-use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::step::{PlanBuilder, Step, Wait};
 use crate::plan::templates;
 use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS};
 
@@ -30,7 +30,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
         );
     }
     for server in context.servers.iter().filter(|server| server.other_ensemble.is_some()) {
-        builder.wait_if_some(Reason::OtherEnsembleVolumes, down_message(context, server));
+        builder.wait_if_some(Reason::OtherEnsembleVolumes, down_message(server));
     }
     if let Phase::Halted(halt) = &rollout.phase {
         builder.wait(halt.reason(), halt.message());
@@ -245,9 +245,9 @@ fn unobserved_set(context: &PlanContext<'_>) -> Option<String> {
 fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     // A restarted operator does not know how long the server was down, but the status may already
     // report it.
-    let was_reported = context.inventory.recorded.conditions.iter().any(|condition| {
-        condition.reason == Reason::CannotStart.as_str()
-            && condition.message.starts_with(&timing::display_name(server))
+    let was_reported = context.inventory.recorded.waits.iter().any(|wait| {
+        wait.reason == Reason::CannotStart.as_str()
+            && wait.subject.pod.as_ref() == Some(&server.member.pod)
     });
     let allowed_seconds = match server.may_get_a_new_node() {
         true => NEW_NODE.as_secs(),
@@ -270,7 +270,7 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     // A crash-looping server runs between two backoffs, but is still stuck.
     let is_stuck =
         (server.is_stuck() && has_lasted) || (was_reported && timing::is_flapping(server));
-    match is_stuck || has_been_down_for_long() || timing::is_stuck_terminating(context, server) {
+    match is_stuck || has_been_down_for_long() {
         true => Reason::CannotStart,
         false => Reason::MemberDown,
     }
@@ -290,14 +290,17 @@ fn report_if_down(context: &PlanContext<'_>, server: &Server, builder: &mut Plan
     let is_reported = server.other_ensemble.is_some()
         || server.wait_reason.is_some()
         || server.lost_node.is_some() && context.view.leader_view().is_some();
-    if let Some(message) = down_message(context, server).filter(|_| !is_reported) {
-        builder.wait_for_server(server, down_reason(context, server), message);
+    match (timing::stuck_terminating(context, server), down_message(server)) {
+        _ if is_reported => {}
+        (Some(wait), _) => builder.waits.push(Wait { server: Some(server.member.id), ..wait }),
+        (_, Some(text)) => builder.wait_for_server(server, down_reason(context, server), text),
+        (None, None) => {}
     }
     !server.is_up()
 }
 
 /// Returns the message for a server that is not up.
-fn down_message(context: &PlanContext<'_>, server: &Server) -> Option<String> {
+fn down_message(server: &Server) -> Option<String> {
     let name = timing::display_name(server);
     match &server.state {
         ServerState::Up => None,
@@ -305,7 +308,7 @@ fn down_message(context: &PlanContext<'_>, server: &Server) -> Option<String> {
             Some(detail) => format!("{name} has no pod: {}.", detail.trim_end_matches('.')),
             None => format!("{name} has no pod yet."),
         }),
-        ServerState::Terminating => Some(timing::terminating_message(context, server)),
+        ServerState::Terminating => Some(format!("{name} is shutting down.")),
         ServerState::Down(detail) => Some(format!("{name} is not up: {detail}.")),
         ServerState::Unknown => {
             Some(format!("{name} is in an unknown state: failed to list the pods."))

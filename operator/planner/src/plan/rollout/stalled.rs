@@ -1,6 +1,7 @@
 //! Reports pod problems that have lasted long enough to need an administrator.
 
 use crate::crd::spec::Mode;
+use crate::crd::status::WaitSubject;
 use crate::model::reasons::Reason;
 use crate::observed::pod_problems::{PodProblem, PodProblems};
 use crate::plan::context::PlanContext;
@@ -23,10 +24,7 @@ pub fn report(context: &PlanContext<'_>, problems: &PodProblems, builder: &mut P
         let wait = wait_for_problem(context, pod, problem);
         // A restarted operator does not know the age of a problem, but the status may already
         // report it.
-        let recorded = &context.inventory.recorded;
-        let mut reported =
-            recorded.plan.iter().chain(recorded.conditions.iter().map(|it| &it.message));
-        if age.as_secs() > seconds.unsigned_abs() || reported.any(|it| it.contains(&wait.message)) {
+        if age.as_secs() > seconds.unsigned_abs() || wait.is_in(&context.inventory.recorded.waits) {
             builder.waits.push(wait);
         }
     }
@@ -44,10 +42,9 @@ fn blocks_progress(context: &PlanContext<'_>, pod: &str) -> bool {
 fn wait_for_problem(context: &PlanContext<'_>, pod: &str, problem: PodProblem) -> Wait {
     let (set, _) = pod.rsplit_once('-').unwrap_or_default();
     let (reason, message) = match problem {
-        PodProblem::Terminating => (
-            Reason::CannotStart,
-            timing::stuck_pod_message(context.desired, &format!("The server in pod {pod}")),
-        ),
+        PodProblem::Terminating => {
+            return timing::stuck_pod(context.desired, pod, &format!("The server in pod {pod}"));
+        }
         PodProblem::Unreachable => (
             Reason::Unreachable,
             format!(
@@ -63,5 +60,5 @@ fn wait_for_problem(context: &PlanContext<'_>, pod: &str, problem: PodProblem) -
             ),
         ),
     };
-    Wait::new(reason, message)
+    Wait { subject: WaitSubject::pod(pod, false), ..Wait::new(reason, message) }
 }

@@ -23,7 +23,7 @@ use crate::observed::inventory::{Kind, ObjectKey, ObservedServers, Volume};
 use crate::observed::server::Server;
 use crate::plan::format::counted;
 use crate::plan::rollout::gates::Blocker;
-use crate::plan::step::Step;
+use crate::plan::step::{Purpose, Step};
 
 /// Servers whose storage classes are changing.
 pub struct ClassChange<'a> {
@@ -263,7 +263,7 @@ pub(super) fn name_other_claim(name: &str, volume: &Volume, other: &Volume) -> S
         "annotations": { OTHER_CLAIM_ANNOTATION: other.uid },
     }});
     let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned() };
-    Step::Patch { key, patch, purpose: "record the server's other PVC on" }
+    Step::Patch { key, patch, purpose: Purpose::Other("record the server's other PVC on") }
 }
 
 fn was_never_bound(volume: &Volume) -> bool {

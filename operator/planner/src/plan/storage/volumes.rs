@@ -16,7 +16,7 @@ use crate::names;
 use crate::observed::inventory::parse::RESIZE_PENDING;
 use crate::observed::inventory::{Inventory, Kind, ObjectKey, Volume};
 use crate::plan::rollout::RolloutState;
-use crate::plan::step::{PlanBuilder, Step};
+use crate::plan::step::{PlanBuilder, Purpose, Step};
 
 /// How the volume sizes compare with the spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub fn plan(
         if let Some((patch, purpose)) =
             claim_patch(desired, volume, size).filter(|_| !is_already_patched && is_valid)
         {
-            builder.step(Step::Patch { key, patch, purpose });
+            builder.step(Step::Patch { key, patch, purpose: Purpose::Other(purpose) });
         }
         if is_smaller(volume, wanted) {
             let detail = volume.resize_problem.as_ref().map(|detail| format!(": {detail}"));
@@ -122,7 +122,7 @@ pub fn plan_for_former_members(
                     "resourceVersion": volume.resource_version,
                     "annotations": { names::LEFT_ANNOTATION: desired.storage.data.when_scaled },
                 }}),
-                purpose: "record the whenScaled policy on",
+                purpose: Purpose::Other("record the whenScaled policy on"),
             }),
             Some(WhenScaled::Delete) if !pods.contains_key(&member.pod) => {
                 builder.step(Step::delete_claim(name, volume));

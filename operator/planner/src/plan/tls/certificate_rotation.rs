@@ -21,7 +21,7 @@ use crate::observed::certificates::{Authority, CertificateSecret, Leaf, digests}
 use crate::observed::inventory::{Kind, ObjectKey};
 use crate::observed::other_sites::OtherSites;
 use crate::observed::server::Server;
-use crate::plan::step::{CertificateWrite, Keys, Step, Wait};
+use crate::plan::step::{CertificateWrite, Keys, Purpose, Step, Wait};
 
 /// The inputs of one step of a rotation.
 pub struct Rotation<'a> {
@@ -193,7 +193,7 @@ impl Rotation<'_> {
                 "annotations": { names::CERTIFICATES_ANNOTATION: version },
             }});
             let key = ObjectKey { kind: Kind::Pod, name: server.member.pod.clone() };
-            Some(Step::Patch { key, patch, purpose: "refresh the certificates of" })
+            Some(Step::Patch { key, patch, purpose: Purpose::Other("refresh the certificates of") })
         };
         self.outdated().filter_map(annotate).collect()
     }

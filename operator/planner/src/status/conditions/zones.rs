@@ -12,7 +12,7 @@ use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
 use crate::model::site_layout::desired_voters;
 use crate::observed::nodes::Nodes;
 use crate::plan::Report;
-use crate::plan::auto_zones::{TOO_FEW_ZONES, ZONES, with_names};
+use crate::plan::auto_zones::{ZONES, with_names};
 use crate::plan::rollout::phase::Phase;
 
 /// Evaluates whether a majority of in-sync voters would remain after the loss of any one zone.
@@ -51,8 +51,10 @@ fn unpinned(report: &Report, nodes: &Nodes) -> Finding {
         }
     }
     let Some(most) = by_zone.values().map(Vec::len).max() else {
-        let cause =
-            if report.desired.has_auto_zones { TOO_FEW_ZONES } else { "spec.zones is empty" };
+        let cause = match report.desired.has_auto_zones {
+            true => "spec.autoZones did not find three zones at the bootstrap",
+            false => "spec.zones is empty",
+        };
         let message = format!(
             "{cause}, so the scheduler places the servers, and the loss of one zone may break the \
              quorum. Set spec.zones to pin the voters to zones."

@@ -14,6 +14,7 @@ use planner::plan::step::Step;
 use serde_json::{Value, json};
 
 use super::World;
+use super::rewording::reworded;
 use crate::ensemble::is_observer;
 
 impl World {
@@ -87,7 +88,7 @@ impl World {
             let pool_events = events(&recorded_status(pool), &after, done);
             self.events
                 .extend(pool_events.iter().map(|it| format!("{name}: {}: {}", it.reason, it.note)));
-            pool.status = Some(after);
+            pool.status = Some(if self.is_reworded { reworded(&after) } else { after });
         }
         self.observed = (plan, outcome);
     }
