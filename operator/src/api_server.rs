@@ -81,7 +81,7 @@ impl RequestError {
 
 impl From<RequestError> for ObserveError {
     fn from(error: RequestError) -> Self {
-        Self(error.message())
+        Self::Request(error.message())
     }
 }
 

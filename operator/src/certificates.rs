@@ -64,9 +64,9 @@ async fn request(
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), &desired.namespace, &request_resource());
     match with_timeout(api.get(&names::issued_certificate(&desired.name))).await {
-        Ok(object) => {
-            serde_json::to_value(object).map(Some).map_err(|error| ObserveError(error.to_string()))
-        }
+        Ok(object) => serde_json::to_value(object)
+            .map(Some)
+            .map_err(|error| ObserveError::Invalid(error.to_string())),
         Err(error) if error.status().is_some_and(|status| status.code == 404) => Ok(None),
         Err(_) if source != CertificateSource::CertManager => Ok(None),
         Err(error) => Err(error.into()),

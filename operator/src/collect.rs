@@ -253,7 +253,7 @@ pub async fn scrape_all(pods: &BTreeMap<String, Pod>) -> BTreeMap<String, Observ
     let requests = pods.iter().map(|(name, pod)| async {
         let report = match &pod.ip {
             Some(ip) => scrape(ip).await.map_err(observe_error),
-            None => Err("the pod has no IP address yet".into()),
+            None => Err(ObserveError::NoAddress),
         };
         (name.clone(), report)
     });
@@ -335,8 +335,8 @@ async fn read_objects(
     let mut objects = BTreeMap::new();
     for read in join_all(reads).await {
         if let Some((key, object)) = read? {
-            let mut object =
-                serde_json::to_value(object).map_err(|error| ObserveError(error.to_string()))?;
+            let mut object = serde_json::to_value(object)
+                .map_err(|error| ObserveError::Invalid(error.to_string()))?;
             if key.kind == Kind::Secret {
                 password::digests(&object).replace_data(&mut object);
             }

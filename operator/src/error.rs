@@ -48,5 +48,5 @@ impl Error {
 
 /// Converts an error with all its context, so that an inventory can store it.
 pub(crate) fn observe_error(error: anyhow::Error) -> ObserveError {
-    ObserveError(format!("{error:#}"))
+    ObserveError::Request(format!("{error:#}"))
 }

@@ -3,21 +3,26 @@
 
 use thiserror::Error;
 
-/// Why something could not be observed: a request failed, or its response is invalid. The planner
-/// treats the value as unknown, whatever the cause.
+/// Why something could not be observed. The planner treats the value as unknown.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{0}")]
-pub struct ObserveError(pub String);
-
-impl From<&str> for ObserveError {
-    fn from(message: &str) -> Self {
-        Self(message.to_owned())
-    }
+pub enum ObserveError {
+    /// A request or a connection failed with this error.
+    #[error("{0}")]
+    Request(String),
+    /// The response has this defect.
+    #[error("{0}")]
+    Invalid(String),
+    /// The metrics of a server lack this one.
+    #[error("metric {0} is missing")]
+    MissingMetric(String),
+    /// There is nothing to send the request to.
+    #[error("the pod has no IP address yet")]
+    NoAddress,
 }
 
 impl From<api::InvalidResponse> for ObserveError {
     fn from(error: api::InvalidResponse) -> Self {
-        Self(error.to_string())
+        Self::Invalid(error.to_string())
     }
 }
 

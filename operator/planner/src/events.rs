@@ -12,7 +12,7 @@ use crate::crd::spec::ZabClusterSpec;
 use crate::crd::status::{HaltCause, MemberStatus, RolloutPhase};
 use crate::model::reasons::{ConditionStatus, ConditionType, EventReason, Reason};
 use crate::outcome::{Failure, Outcome};
-use crate::plan::recovery::SURVIVOR_RESTART_REASON;
+use crate::plan::gate::Disruption;
 use crate::plan::step::{LeaderTransfer, Purpose, Step};
 pub use event::{Event, EventType};
 use event::{normal, warning};
@@ -31,7 +31,12 @@ pub fn events_for(
             let note = format!("Changed the membership to {}.", change.summary);
             events.push(normal(EventReason::MembersChanged, "Reconfigure", note));
         }
-        if let Step::TransferLeadership(LeaderTransfer { leader, pod, cause, .. }) = step {
+        if let Step::TransferLeadership(LeaderTransfer { leader, pod, permit, .. }) = step {
+            let cause = match permit.disruption() {
+                Disruption::PreferredZone => "which is in one of spec.preferredLeaderZones",
+                Disruption::TieBreaker => "because a tie-breaker hands leadership on",
+                _ => "as spec.leaderTransfer requests",
+            };
             let note = format!("Transferring leadership from {} to {pod}, {cause}.", leader.pod);
             events.push(normal(EventReason::LeaderMoved, "HandOver", note));
         }
@@ -183,7 +188,7 @@ fn recovery(
     outcome: &Outcome,
 ) -> Option<Event> {
     let mut restarts = outcome.done.iter().filter_map(Step::restart);
-    if let Some(survivor) = restarts.find(|restart| restart.cause == SURVIVOR_RESTART_REASON) {
+    if let Some(survivor) = restarts.find(|it| it.permit.disruption() == Disruption::Recovery) {
         let note = format!(
             "Recovering the ensemble from {}. Writes that existed only on other servers are lost.",
             survivor.pod

@@ -6,7 +6,10 @@
 //! steps, it always has a wait that says why.
 
 pub mod format;
+pub mod majority;
 pub mod wait;
+
+pub mod gate;
 
 pub mod step;
 
@@ -145,20 +148,25 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
 /// Returns the plan before its final check.
 fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
-    let (desired, mut builder) = (&checked(desired, inventory), PlanBuilder::default());
-    let Some(state) = plan_bootstrap(desired, inventory, &mut builder) else {
-        let (_, memory) = memory.observe(desired, &[], None, clock.uptime);
-        return plan_without_ensemble(desired, inventory, builder, memory, clock);
+    let mut desired = auto_zones::resolved(desired, inventory);
+    add_problems(&mut desired, inventory);
+    desired.classes = existing_volumes::class_change(&desired, inventory);
+    let mut builder = PlanBuilder::default();
+    let Some(state) = plan_bootstrap(&desired, inventory, &mut builder) else {
+        let (_, memory) = memory.observe(&desired, &[], None, clock.uptime);
+        return plan_without_ensemble(&desired, inventory, builder, memory, clock);
     };
-    let desired = &applied_to(desired, &state, inventory, &mut builder);
+    existing_volumes::keep_existing_storage(&mut desired, inventory, &mut builder);
+    desired.counts = desired.counts_for(&state.ensemble);
+    standby_record::add_secrets(&mut desired, state.standby.as_ref());
     let (Observed { mut servers, observers, sites, view, past }, mut memory) =
-        observe(desired, &state, inventory, memory, clock);
+        observe(&desired, &state, inventory, memory, clock);
     let (ensemble, all) = (&state.ensemble, [&servers[..], &observers].concat());
-    let membership = membership::of_site(desired, ensemble, view.voters(&servers), &sites.voters);
-    report_problems(desired, &membership, &mut builder);
+    let membership = membership::of_site(&desired, ensemble, view.voters(&servers), &sites.voters);
+    report_problems(&desired, &membership, &mut builder);
 
-    let mut last_good = LastGood::find(desired, inventory, &servers);
-    bootstrap::complete(desired, &state, view.leader_view(), &last_good, inventory, &mut builder);
+    let mut last_good = LastGood::find(&desired, inventory, &servers);
+    bootstrap::complete(&desired, &state, view.leader_view(), &last_good, inventory, &mut builder);
     let desired = &last_good.with_defaults(desired, inventory);
     let inventory = &*revisions::with_asked(inventory, desired);
     let tls =
@@ -218,23 +226,14 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
     }
 }
 
-/// Returns `desired` with what only the inventory shows: zones, problems, and a class change.
-fn checked(desired: &Desired, inventory: &Inventory) -> Desired {
-    let desired = pods::checked(&auto_zones::resolved(desired, inventory));
-    let desired = site::checked(tls_stages::checked(desired, inventory), inventory);
-    let desired = auto_zones::with_warnings(spec_check::checked(desired, inventory), inventory);
-    existing_volumes::with_class_change(desired, inventory)
-}
-
-/// Returns `desired`, adjusted for what the existing ensemble determines.
-fn applied_to(
-    desired: &Desired,
-    state: &bootstrap::BootstrapState,
-    inventory: &Inventory,
-    builder: &mut PlanBuilder,
-) -> Desired {
-    let desired = existing_volumes::with_existing_storage(desired, inventory, builder);
-    standby_record::with_secrets(desired.applied_to(&state.ensemble), state.standby.as_ref())
+/// Adds the problem and the warnings that only the pod template or the inventory shows.
+fn add_problems(desired: &mut Desired, inventory: &Inventory) {
+    desired.problem = (desired.problem.clone())
+        .or_else(|| pods::problem(desired))
+        .or_else(|| tls_stages::problem(desired, inventory))
+        .or_else(|| site::problem(desired, inventory));
+    spec_check::add_mistakes(desired, inventory);
+    auto_zones::add_warnings(desired, inventory);
 }
 
 /// The servers, and what this and earlier samples say about them.
@@ -355,7 +354,7 @@ fn next_steps(
         site_lock::plan(context, rollout, builder);
         site_gate::report(context, builder);
     }
-    context.tls.plan_rest(desired, rollout.phase == phase::Phase::Complete, builder);
+    context.tls.plan_rest(context.holds(), rollout.phase == phase::Phase::Complete, builder);
     volumes
 }
 
@@ -394,7 +393,7 @@ fn change_servers(
     let mut updates = persisted_state::StateUpdates {
         members: scaling::MemberUpdates::default(),
         addresses: addresses::plan(context, rollout, &mut own),
-        recovery: recovery::plan(context, &rollout.templates, &mut own),
+        recovery: recovery::plan(context, &rollout.gate(context), &mut own),
         restore: restore::plan(context, &mut own),
         directives: directives::plan(context, rollout, &mut own),
         standby: standby::plan(context, &mut own),

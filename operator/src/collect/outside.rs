@@ -35,7 +35,7 @@ pub(super) async fn read(client: &Client, desired: &Desired, inventory: &Invento
     if other_sites::are_used(desired, inventory) {
         let (namespace, name) = (&desired.namespace, &desired.name);
         let read = Credentials::read(client, namespace, name, ClientTlsMode::Required, true);
-        let credentials = &read.await.map_err(|(message, _)| ObserveError(message));
+        let credentials = &read.await.map_err(|(message, _)| ObserveError::Request(message));
         let ask =
             |address: String| async move { (address.clone(), report(credentials, &address).await) };
         let requests = other_sites::addresses(desired, inventory).into_iter().map(ask);
@@ -73,7 +73,7 @@ async fn probe(
     let report = api::parse::<ProbeReport>(REPORT_PATH, body.as_bytes());
     let report = report.inspect_err(|error| tracing::warn!(checker, %error, "a probe failed"));
     let result = |error: Option<String>| {
-        error.map_or(Ok(()), |it| Err(ObserveError(format!("{checker} reports: {it}"))))
+        error.map_or(Ok(()), |it| Err(ObserveError::Request(format!("{checker} reports: {it}"))))
     };
     let errors = report.into_iter().flat_map(|report| report.probes);
     errors.map(|(port, error)| (port, result(error))).collect()

@@ -16,6 +16,7 @@ use kube::{Client, Config};
 use planner::model::quorum::ServerId;
 use planner::observed::inventory::{Kind, ObjectKey};
 use planner::outcome::{FailureKind, Outcome};
+use planner::plan::gate::Permit;
 use planner::plan::step::{Restart, Step};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -152,6 +153,7 @@ fn eviction() -> Step {
         pod: "x-a-0".to_owned(),
         uid: "u".to_owned(),
         cause: "image 1 → 2".to_owned(),
+        permit: Permit::UNNEEDED_POD,
     })
 }
 

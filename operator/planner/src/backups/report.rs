@@ -73,7 +73,7 @@ impl ArchiverReport {
     /// Fails if the body is not a report.
     pub fn parse(body: &str) -> Result<Self, ObserveError> {
         serde_json::from_str(body)
-            .map_err(|error| ObserveError(format!("its /status is invalid: {error}")))
+            .map_err(|error| ObserveError::Invalid(format!("its /status is invalid: {error}")))
     }
 
     /// Returns the state of the archive at `location`.

@@ -228,11 +228,10 @@ impl Desired {
         Self { problem: Some(problem), ..self.clone() }
     }
 
-    /// Returns the desired state for an existing `ensemble`. If the spec is invalid, the current
-    /// voter counts are kept.
-    pub fn applied_to(&self, ensemble: &Ensemble) -> Self {
+    /// Returns the voters that an existing `ensemble` should have. An invalid spec changes none.
+    pub fn counts_for(&self, ensemble: &Ensemble) -> Vec<ZoneVoters> {
         let earlier = ensemble.members.iter().filter(|member| !member.is_of_site()).count();
-        let counts = match self.sites.local() {
+        match self.sites.local() {
             _ if self.problem.is_some() => ensemble.zones(),
             // The first site replaces each earlier server, so that the ensemble never shrinks
             // before the other sites have joined.
@@ -241,8 +240,7 @@ impl Desired {
                 vec![ZoneVoters { name: Some(site.name.clone()), voters }]
             }
             _ => self.counts.clone(),
-        };
-        Self { counts, ..self.clone() }
+        }
     }
 
     /// Returns a copy with different storage settings.

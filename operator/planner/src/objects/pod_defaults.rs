@@ -33,7 +33,7 @@ pub(super) fn apply(rendered: &mut Rendered, shards_max: i128) {
         rendered.zoo_cfg = rest.split_once('\n').unwrap_or_default().1.to_owned();
     }
     let has_pod_resources = has_any(&rendered.pods["spec"]["resources"]);
-    // An invalid template may have removed the container. `pods::checked` reports that.
+    // An invalid template may have removed the container. `pods::problem` reports that.
     let container = rendered.pods.pointer_mut("/spec/containers/0");
     let Some(container) = container.filter(|it| it.is_object() && !has_pod_resources) else {
         return;

@@ -140,14 +140,10 @@ pub fn containers(desired: &Desired) -> Value {
     pods
 }
 
-/// Validates `spec.pods.template`, and returns `desired` with the error, if any. The template must
-/// not break the server container or let it start with an empty database.
-pub fn checked(desired: &Desired) -> Desired {
-    let mut checked = desired.clone();
-    let overlay = desired.servers.pods.template.as_ref().filter(|_| desired.problem.is_none());
-    let problem = overlay.and_then(|overlay| template_problem(desired, overlay));
-    checked.problem = checked.problem.or(problem.map(SpecError::Template));
-    checked
+/// Returns an error if `spec.pods.template` would break the server container, or let it start with
+/// an empty database.
+pub fn problem(desired: &Desired) -> Option<SpecError> {
+    template_problem(desired, desired.servers.pods.template.as_ref()?).map(SpecError::Template)
 }
 
 fn template_problem(desired: &Desired, overlay: &Value) -> Option<String> {

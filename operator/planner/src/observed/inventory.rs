@@ -54,7 +54,7 @@ pub enum ReadError {
 
 impl From<ObserveError> for ReadError {
     fn from(error: ObserveError) -> Self {
-        Self::Unknown(error.0)
+        Self::Unknown(error.to_string())
     }
 }
 

@@ -407,6 +407,16 @@ impl Server {
         self.standby().is_some_and(|report| report.state == state)
     }
 
+    /// Returns how often the server's process has crashed in its current pod.
+    pub fn crashes(&self) -> i32 {
+        self.pod.as_ref().map_or(0, |pod| pod.crashes)
+    }
+
+    /// Whether the server has crashed more than once, so that brief readiness proves nothing.
+    pub fn is_flapping(&self) -> bool {
+        self.crashes() > 1
+    }
+
     /// Whether the server reports that it is fenced.
     pub fn is_fenced(&self) -> bool {
         self.wait_reason == Some(WaitReason::Fenced)

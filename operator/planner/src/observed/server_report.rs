@@ -110,7 +110,10 @@ impl WaitReason {
             (Some("restored"), _) => Ok(Self::Restored),
             (Some("standby"), _) => Ok(Self::Standby),
             (Some("misplaced"), Some(owner)) => Ok(Self::Misplaced(owner)),
-            _ => Err(ObserveError(format!("zab_hold_info has unknown labels: {}", sample.labels))),
+            _ => Err(ObserveError::Invalid(format!(
+                "zab_hold_info has unknown labels: {}",
+                sample.labels
+            ))),
         }
     }
 }
@@ -149,7 +152,7 @@ impl ServerReport {
         let number = |name: &str| {
             series(name)
                 .map(|sample| sample.value)
-                .ok_or_else(|| ObserveError(format!("metric {name} is missing")))
+                .ok_or_else(|| ObserveError::MissingMetric(name.to_string()))
         };
         let integer_series = |name: &str| number(name).and_then(|value| integer(name, value));
         let synced: BTreeMap<ServerId, f64> = samples
@@ -163,14 +166,16 @@ impl ServerReport {
             .iter()
             .find(|sample| sample.name == "zab_role" && sample.value == 1.0)
             .and_then(|sample| sample.label("role"))
-            .ok_or("metric zab_role is missing")?;
+            .ok_or_else(|| ObserveError::MissingMetric("zab_role".to_owned()))?;
         let committed = Position {
             epoch: integer_series("zab_committed_epoch")?,
             counter: integer_series("zab_committed_index")?,
         };
         Ok(Self {
             id: u8::try_from(id).map(ServerId).map_err(|_| {
-                ObserveError(format!("zab_server_id is {id}, which is not a valid server id"))
+                ObserveError::Invalid(format!(
+                    "zab_server_id is {id}, which is not a valid server id"
+                ))
             })?,
             role: match role.as_str() {
                 "leader" => Role::Leader,
@@ -179,7 +184,9 @@ impl ServerReport {
                 "looking" => Role::Looking,
                 "standalone" => Role::Standalone,
                 other => {
-                    return Err(ObserveError(format!("zab_role has the unknown role {other:?}")));
+                    return Err(ObserveError::Invalid(format!(
+                        "zab_role has the unknown role {other:?}"
+                    )));
                 }
             },
             leader: u8::try_from(leader).ok().filter(|leader| *leader != 0).map(ServerId),
@@ -296,5 +303,5 @@ fn integer(name: &str, value: f64) -> Result<i64, ObserveError> {
         #[expect(clippy::cast_possible_truncation, reason = "the range is checked above")]
         return Ok(value as i64);
     }
-    Err(ObserveError(format!("{name} is {value}, which is not an integer")))
+    Err(ObserveError::Invalid(format!("{name} is {value}, which is not an integer")))
 }

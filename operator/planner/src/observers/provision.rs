@@ -1,6 +1,5 @@
 //! Plans the Kubernetes objects of an observer pool and the PVCs of its observers.
 
-use crate::model::desired::Desired;
 use crate::model::drift;
 use crate::model::ensemble::{Ensemble, ZoneName};
 use crate::model::reasons::Reason;
@@ -11,6 +10,7 @@ use crate::objects::{self, Object, config_map, disruption_budget, pods, service,
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::observed::server::{Server, not_up_message};
 use crate::plan::format::counted;
+use crate::plan::gate::Disruption;
 use crate::plan::provision::correct_drift;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::storage::volumes;
@@ -142,7 +142,7 @@ fn stateful_sets(
             in_zone.filter_map(|server| delete_pod(server, "its zone was removed from the pool")),
         );
     }
-    let next = next_zone(desired, revision, state, |zone| {
+    let next = next_zone(voters, revision, state, |zone| {
         let before = Revision::read(template_content(live(zone)?.1)?).ok()?;
         Some(before.is_same_in(zone, revision))
     });
@@ -214,7 +214,7 @@ fn delete_pod(server: &Server, cause: &str) -> Option<Step> {
 /// `is_same` returns whether a zone's StatefulSet already creates equivalent pods, or `None` if the
 /// zone has no StatefulSet.
 fn next_zone<'a>(
-    desired: &Desired,
+    voters: &Report,
     revision: &Revision,
     state: &'a PoolState,
     is_same: impl Fn(&ZoneName) -> Option<bool>,
@@ -222,7 +222,8 @@ fn next_zone<'a>(
     let is_new = |zone: &ZoneName| is_same(zone).unwrap_or(true);
     let is_done = |server: &Server| server.runs(revision.name()) && server.is_up();
     let mut in_new = state.servers.iter().filter(|server| is_new(&server.member.zone));
-    if desired.rollout.paused || in_new.any(|server| !is_done(server)) {
+    voters.pool_gate(&state.servers).holds.check(Disruption::Revision, None).ok()?;
+    if in_new.any(|server| !is_done(server)) {
         return None;
     }
     let is_healthy = |zone: &ZoneName| {
@@ -278,6 +279,7 @@ fn report_progress(
     state: &mut PoolState,
 ) {
     report_blocked_observers(voters, state);
+    let holds = voters.pool_gate(&[]).holds;
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let down: Vec<String> = staying().filter_map(Server::problem).collect();
     let (all, new) = (staying().count(), staying().filter(|it| it.runs(revision.name())).count());
@@ -296,9 +298,9 @@ fn report_progress(
         state.wait(Reason::RollingRestart, message);
     } else if outdated > 0 {
         let due = format!("A restart is pending for {}", counted(outdated, "observer"));
-        let (reason, detail) = match voters.desired.rollout.paused {
-            true => (Reason::RolloutPaused, "but spec.rollout.paused of the ZabCluster is true"),
-            false => (Reason::RollingRestart, "one at a time"),
+        let (reason, detail) = match holds.check(Disruption::RolloutRestart, None) {
+            Err(_) => (Reason::RolloutPaused, "but spec.rollout.paused of the ZabCluster is true"),
+            Ok(()) => (Reason::RollingRestart, "one at a time"),
         };
         state.wait(reason, format!("{due}, {detail}."));
     }

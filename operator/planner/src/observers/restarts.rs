@@ -14,6 +14,7 @@ use crate::observed::inventory::Inventory;
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::Report;
+use crate::plan::gate::Disruption;
 use crate::plan::timing;
 
 /// Returns the strategy for the StatefulSet of `zone`, whose template gets `revision`.
@@ -49,9 +50,7 @@ fn zone_in_turn<'a>(
     observed: &Inventory,
     state: &'a PoolState,
 ) -> Option<&'a ZoneName> {
-    if voters.desired.rollout.paused {
-        return None;
-    }
+    voters.pool_gate(&state.servers).holds.check(Disruption::RolloutRestart, None).ok()?;
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let outdated = || staying().filter(|server| is_outdated(observed, state, server));
     let has_begun = |server: &&Server| {

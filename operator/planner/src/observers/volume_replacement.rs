@@ -13,14 +13,12 @@ use crate::objects::volume_probe;
 use crate::observed::inventory::Inventory;
 use crate::observed::server::Server;
 use crate::plan::Report;
-use crate::plan::rollout::gates::Blocker;
-use crate::plan::rollout::majority;
+use crate::plan::gate::Blocker;
 use crate::plan::step::PlanBuilder;
 use crate::plan::storage::lost_volumes::Group;
 use crate::plan::storage::new_claims;
 use crate::plan::storage::storage_class::{ClassChange, Next};
 use crate::plan::storage::volume_probe::{Probe, UNCHECKED};
-use crate::plan::timing;
 
 /// Returns the change of the pool's storage classes, if one is requested.
 pub(super) fn change<'a>(observed: &'a Inventory, state: &'a PoolState) -> Option<ClassChange<'a>> {
@@ -59,22 +57,23 @@ pub(super) fn plan(
     }
     // The status must have the change first. A revert would otherwise not look like an edit.
     let may_act = is_idle && state.recorded.storage.as_ref() == Some(&state.pool.classes);
-    let is_paused = voters.desired.rollout.paused;
-    // A recreated StatefulSet gets the newest revision, which would continue a paused rollout.
+    let (gate, server) = (voters.pool_gate(&state.servers), change.next(None));
+    let hold = gate.holds.check(change.disruption(server), server);
+    // A recreated StatefulSet gets the newest revision, which would continue a rollout that waits.
     let is_rolling = state.servers.iter().any(|server| server.runs_other_than(revision.name()));
-    let repairs = if is_paused && is_rolling { Vec::new() } else { change.repair(true) };
+    let repairs = if hold.is_err() && is_rolling { Vec::new() } else { change.repair(true) };
     let next = match repairs.is_empty() {
-        _ if !may_act => Err(Blocker::new("waiting for other changes")),
-        false => Ok(Next::changing(repairs, "replacing the PVCs that were never bound")),
-        true if is_paused => Err(Blocker::new("spec.rollout.paused of the ZabCluster is true")),
-        true => movable_server(voters, observed, revision, state, &change)
-            .and_then(|server| change.advance(server, &probe)),
+        false if may_act => Ok(Next::changing(repairs, "replacing the PVCs that were never bound")),
+        _ => hold.and_then(|()| {
+            may_act.then_some(()).ok_or_else(|| Blocker::new("waiting for other changes"))?;
+            let server = movable_server(voters, observed, revision, state, &change)?;
+            change.advance(&gate, (server, true), &probe)
+        }),
     };
-    let next = next.unwrap_or_else(|blocker| Next::changing(Vec::new(), blocker.detail));
+    let next = next.unwrap_or_else(|blocker| Next::blocked(&blocker));
     builder.steps.extend(next.steps);
     let message = change.message(&next.detail);
-    let reason = if is_paused { Reason::RolloutPaused } else { next.reason };
-    state.wait(reason, message);
+    state.wait(next.reason, message);
 }
 
 /// Plans the replacement of lost volumes. `is_idle` says that the pool's objects are up to date.
@@ -94,24 +93,13 @@ pub(super) fn plan_lost(
     let is_job_refused = conditions.any(|it| it.reason == Reason::StepFailed.as_str());
     let group =
         Group { desired, storage, inventory, servers, ages, unproven: None, pool, is_job_refused };
-    let gate = |server: &Server| {
-        check_voters(voters)?;
-        if desired.rollout.paused && !server.is_stopped() {
-            return Err(Blocker::new("spec.rollout.paused of the ZabCluster is true"));
-        }
-        is_idle.then_some(()).ok_or_else(|| Blocker::new("waiting for other changes"))
-    };
     let mut own = PlanBuilder::default();
-    group.plan(gate, &mut own);
+    group.plan(&voters.pool_gate(servers), is_idle, &mut own);
     let is_idle = is_idle && own.steps.is_empty();
     new_claims::create(servers, storage, observed, builder);
     state.waits.append(&mut own.waits);
     builder.append(own);
     is_idle
-}
-
-fn check_voters(voters: &Report) -> Result<(), Blocker> {
-    Ok(majority::check_deletion(&voters.view, &voters.rollout, voters.all_servers(), &[])?)
 }
 
 /// Whether every observer in the spec is known. Some are not while the pool grows, or while the
@@ -120,7 +108,7 @@ fn has_all_servers(state: &PoolState) -> bool {
     state.pool.slots.iter().all(|slot| state.servers.iter().any(|it| it.member.pod == slot.pod))
 }
 
-/// Returns the observer that moves next, if it may move now.
+/// Returns the observer that moves next, once the voters and the pool have no other change.
 fn movable_server<'a>(
     voters: &Report,
     observed: &Inventory,
@@ -133,7 +121,7 @@ fn movable_server<'a>(
     if voters.desired.classes.changing || voters.wait(&uncertain).is_some() {
         return Err(Blocker::new("waiting until the voters have their storage class"));
     }
-    check_voters(voters)?;
+    voters.pool_gate(&state.servers).check_deletion(&[])?;
     let Some(next) = change.next(None) else {
         return Err(Blocker::new("waiting for all observers to come up"));
     };
@@ -146,11 +134,6 @@ fn movable_server<'a>(
     let is_urgent = change.has_begun(next) && next.is_stopped();
     if (state.servers.iter().any(is_changing) && !is_urgent) || !has_all_servers(state) {
         return Err(Blocker::new("waiting for other changes"));
-    }
-    let mut others = state.servers.iter().filter(|server| server.member != next.member);
-    if let Some(other) = others.find(|it| !timing::has_been_up(&voters.desired, it, &voters.ages)) {
-        let (id, seconds) = (other.member.id, voters.desired.rollout.min_ready_seconds);
-        return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
     }
     Ok(next)
 }

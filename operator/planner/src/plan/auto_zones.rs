@@ -28,7 +28,7 @@ const NAME_CHARS_MAX: usize = 11;
 
 /// Returns the zones of the voters' nodes, and the zones that the pods may use.
 pub fn observe(desired: &Desired, inventory: &Inventory, all: &BTreeMap<String, Node>) -> Nodes {
-    if desired.has_zones() || pods::checked(desired).problem.is_some() {
+    if desired.has_zones() || desired.problem.is_some() || pods::problem(desired).is_some() {
         return Nodes::default();
     }
     let key = &desired.servers.placement.topology_key;
@@ -180,8 +180,8 @@ pub fn with_names(values: &[String]) -> Vec<(String, String)> {
     values.iter().map(|value| (name(value), value.clone())).collect()
 }
 
-/// Returns `desired` with a warning for each field that lacks a permission or another field.
-pub fn with_warnings(mut desired: Desired, inventory: &Inventory) -> Desired {
+/// Adds a warning for each field that lacks a permission or another field.
+pub fn add_warnings(desired: &mut Desired, inventory: &Inventory) {
     let fields = [
         ("spec.autoZones", desired.has_auto_zones && !desired.has_zones()),
         ("spec.replaceLostVolumesAfterSeconds", desired.replace_lost_after.is_some()),
@@ -198,5 +198,4 @@ pub fn with_warnings(mut desired: Desired, inventory: &Inventory) -> Desired {
                        spec.replaceLostVolumesAfterSeconds";
         desired.warnings.push(warning.to_owned());
     }
-    desired
 }

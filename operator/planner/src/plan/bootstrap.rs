@@ -428,8 +428,8 @@ fn create_bootstrap_config_map(
 fn create_step(desired: &Desired, state: &BootstrapState, inventory: &Inventory) -> Step {
     let BootstrapState { ensemble, formed, standby } = state;
     let permission = if *formed { BootstrapPermission::Closed } else { BootstrapPermission::Open };
-    let kept =
-        existing_volumes::with_existing_storage(desired, inventory, &mut PlanBuilder::default());
+    let mut kept = desired.clone();
+    existing_volumes::keep_existing_storage(&mut kept, inventory, &mut PlanBuilder::default());
     Step::Create(match standby {
         Some(it) => config_map::standby_bootstrap(desired, ensemble, &kept.storage, &it.source),
         None => config_map::bootstrap(desired, ensemble, &kept.storage, permission),

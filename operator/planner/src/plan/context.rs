@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::gate::Holds;
 use super::membership::Membership;
 use super::revisions::LastGood;
 use super::step::Leader;
@@ -141,6 +142,12 @@ impl<'a> PlanContext<'a> {
     pub fn fenced(&self) -> Option<&'a Server> {
         let directed = self.directives().fenced();
         self.servers.iter().find(|server| server.is_fenced() || directed == Some(server.member.id))
+    }
+
+    /// Returns what the spec holds back from the voters.
+    pub fn holds(&self) -> Holds<'a> {
+        let Self { desired, view, ages, .. } = *self;
+        Holds { desired, view, ages, is_fenced: self.fenced().is_some() }
     }
 
     /// Returns the standby, unless a promotion has given the ensemble its own voters.

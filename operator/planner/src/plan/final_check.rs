@@ -1,6 +1,6 @@
 //! Checks every finished plan against the rule in [`majority`].
 //!
-//! The planning modules have already applied that rule, so a step that fails here is a bug. This
+//! The gate has already applied that rule, so a step that fails here is a bug. This
 //! check looks at what a step does, and not at why it was planned. It therefore also covers a
 //! module that forgets to ask, and two modules that each stop another voter.
 
@@ -9,8 +9,8 @@ use std::fmt;
 use serde_json::Value;
 
 use super::bootstrap::from_backup;
+use super::majority::{self, Shortfall};
 use super::report::Report;
-use super::rollout::majority::{self, Shortfall};
 use super::step::{Step, Wait};
 use crate::crd::spec::{Mode, WhenScaled};
 use crate::model::drift;
@@ -84,7 +84,8 @@ fn check(
         && deletion_exception(report, inventory, name).is_none()
     {
         leaving.extend(names::pod(name).and_then(id_in));
-        majority::check_deletion(&report.view, &report.rollout, report.all_servers(), leaving)?;
+        let is_suspect = report.rollout.suspects_write_loss();
+        majority::check_deletion(&report.view, is_suspect, report.all_servers(), leaving)?;
     }
     Ok(())
 }

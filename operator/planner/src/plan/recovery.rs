@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 use super::claim_annotations::{EnsembleAnnotations, annotate};
 use super::context::PlanContext;
 use super::format::list_servers;
+use super::gate::{Disruption, Gate};
 use super::step::{PlanBuilder, Step};
-use super::templates::{self, Templates};
 use super::timing;
 use crate::crd::status::Position;
 use crate::error::Refusal;
@@ -40,9 +40,6 @@ const EMPTY_SECONDS: i64 = 60;
 /// they return. Servers accept a jump of at most 65,536 epochs.
 const EPOCH_GAP: i64 = 10_000;
 
-/// The reason given for restarting the survivor.
-pub const SURVIVOR_RESTART_REASON: &str = "it must restart as the only voter (spec.recovery)";
-
 /// How up to date a server is: its current epoch and the last transaction in its log. The greatest
 /// position would win an election.
 type LogPosition = (i64, Position);
@@ -61,7 +58,7 @@ pub enum Recovery {
 /// Plans the requested recovery. Each nonce is handled once.
 pub fn plan(
     context: &PlanContext<'_>,
-    templates: &Templates,
+    gate: &Gate<'_>,
     builder: &mut PlanBuilder,
 ) -> Option<Recovery> {
     if !context.formed {
@@ -76,7 +73,7 @@ pub fn plan(
     match context.view {
         // A recovery in progress completes first, even if the nonce has changed again.
         QuorumView::NoQuorum { .. } if survivor_awaiting_restart(context, table).is_some() => {
-            restart_survivor(context, templates, table, builder);
+            restart_survivor(context, gate, table, builder);
             None
         }
         // An unnecessary request is consumed now, or it would trigger at the next loss of quorum.
@@ -115,7 +112,7 @@ pub fn plan(
             None
         }
         QuorumView::Unknown { .. } if force => {
-            restart_survivor(context, templates, table, builder);
+            restart_survivor(context, gate, table, builder);
             None
         }
         QuorumView::Healthy(_) | QuorumView::Unsettled { .. } | QuorumView::Unknown { .. } => None,
@@ -338,7 +335,7 @@ fn may_have_latest_data(context: &PlanContext<'_>, server: &Server) -> bool {
 /// learn of the recovery if the ZabCluster were recreated.
 fn restart_survivor(
     context: &PlanContext<'_>,
-    templates: &Templates,
+    gate: &Gate<'_>,
     table: &MemberTable,
     builder: &mut PlanBuilder,
 ) {
@@ -360,9 +357,9 @@ fn restart_survivor(
     if !patches.is_empty() {
         return builder.steps.extend(patches);
     }
-    let restart = || Step::replace_idle(&server.member, pod, SURVIVOR_RESTART_REASON);
-    let is_due = templates::is_applied(context, templates, &server.member.zone);
-    builder.steps.extend(is_due.then(restart));
+    let cause = "it must restart as the only voter (spec.recovery)";
+    let permit = gate.permit(Disruption::Recovery, server);
+    builder.steps.extend(permit.map(|it| Step::restart_pod(it, &server.member, pod, cause)));
 }
 
 /// Returns the survivor and its pod, if it is running and has not loaded the recovery

@@ -1,7 +1,8 @@
 //! What a reconcile has found out about an ensemble.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::gate::{Gate, Holds};
 use super::membership::Membership;
 use super::rollout::RolloutState;
 use super::step::Wait;
@@ -54,6 +55,22 @@ impl Report {
     /// Returns `servers`, and the voters of the other sites.
     pub fn all_servers(&self) -> impl Iterator<Item = &Server> + Clone {
         self.sites.after(&self.servers)
+    }
+
+    /// Returns the gate for the `observers` of a pool. Kubernetes restarts them for a new template,
+    /// so their rollout asks only its `holds`.
+    pub fn pool_gate<'a>(&'a self, observers: &'a [Server]) -> Gate<'a> {
+        let Self { desired, view, ages, .. } = self;
+        Gate {
+            holds: Holds { desired, view, ages, is_fenced: false },
+            servers: observers,
+            is_pool: true,
+            voters: self.all_servers().collect(),
+            is_rolling: false,
+            is_scaling: false,
+            suspects_write_loss: self.rollout.suspects_write_loss(),
+            outdated_zones: BTreeSet::new(),
+        }
     }
 
     /// Returns the first wait that has one of `reasons`.

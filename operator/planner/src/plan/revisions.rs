@@ -39,13 +39,13 @@ impl LastGood {
     }
 
     /// Returns `desired` with the defaults of the last good revision instead of this operator's.
-    pub fn with_defaults(&self, desired: &Desired, inventory: &Inventory) -> Desired {
+    pub fn with_defaults(&self, mut desired: Desired, inventory: &Inventory) -> Desired {
         let stored = self.revision.as_ref().map(|good| &good.image_defaults);
         // The status has a copy, in case the revision is lost or cannot be read right now.
         let recorded = || self.name.as_ref().and(inventory.recorded.image_defaults.as_ref());
-        let defaults = stored.or_else(recorded);
-        let mut desired =
-            defaults.map_or_else(|| desired.clone(), |it| desired.with_image_defaults(it));
+        if let Some(defaults) = stored.or_else(recorded) {
+            desired = desired.with_image_defaults(defaults);
+        }
         desired.has_pod_defaults = self.has_pod_defaults(inventory);
         desired.has_default_user = self.has_default_user(inventory);
         desired

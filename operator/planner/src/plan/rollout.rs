@@ -9,18 +9,17 @@ pub mod stalled;
 
 pub mod phase;
 
-pub mod majority;
-
-pub mod gates;
 pub mod restart_order;
+pub mod restarting;
 
 pub mod password;
 pub mod restart_requests;
-pub mod restarting;
 
 use std::collections::BTreeSet;
 
 use super::context::PlanContext;
+use super::gate::{Blocker, Disruption, Gate};
+use super::membership::Membership;
 use super::recovery;
 use super::templates::{self, Templates};
 use crate::crd::spec::Mode;
@@ -63,6 +62,22 @@ impl RolloutState {
         matches!(&self.phase, Phase::Halted(halt) if halt.cause == HaltCause::CommittedWentBack)
     }
 
+    /// Returns the gate for the voters.
+    pub fn gate<'a>(&self, context: &PlanContext<'a>) -> Gate<'a> {
+        let zones = context.servers.iter().map(|server| &server.member.zone);
+        let is_outdated = |zone: &&_| !templates::is_applied(context, &self.templates, zone);
+        Gate {
+            holds: context.holds(),
+            servers: context.servers,
+            is_pool: false,
+            voters: context.all_servers().collect(),
+            is_rolling: !self.phase.is_at_rest(),
+            is_scaling: *context.membership != Membership::InSync,
+            suspects_write_loss: self.suspects_write_loss(),
+            outdated_zones: zones.filter(is_outdated).collect(),
+        }
+    }
+
     /// Returns the state for when nothing is known about the pods.
     pub fn unknown() -> Self {
         Self {
@@ -102,12 +117,13 @@ pub fn assess(context: &PlanContext<'_>) -> RolloutState {
         true => cordon::holds(context, server),
         false => server.is_up() || !server.has_vote,
     };
+    let hold = context.holds().check(Disruption::Revision, None).err();
     let phase = match halt(context, &target, unproven) {
         Some(halt) => Phase::Halted(halt),
         None if stale.is_empty() && !unproven && first => Phase::Bootstrapping,
         None if stale.is_empty() && !unproven => Phase::Complete,
-        None if context.desired.rollout.paused => Phase::Paused(Pause::Rollout),
-        None if !is_running || context.fenced().is_some() => Phase::Paused(Pause::Maintenance),
+        None if hold == Some(Blocker::Paused) => Phase::Paused(Pause::Rollout),
+        None if !is_running || hold == Some(Blocker::Fenced) => Phase::Paused(Pause::Maintenance),
         None if !stale.is_empty() && context.servers.iter().all(has_no_turn) => Phase::Cordoned,
         None => Phase::Rolling,
     };

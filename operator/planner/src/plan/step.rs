@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::gate::{Disruption, Permit};
 pub use super::wait::Wait;
 use crate::crd::spec::ClientTlsMode;
 use crate::crd::status::WaitSubject;
@@ -18,11 +19,6 @@ use crate::observed::inventory::{Kind, ObjectKey, ObjectVersion, Pod, Readiness,
 use crate::observed::quorum_view::LeaderView;
 use crate::observed::server::Server;
 use crate::stored::sites_json::SharedState;
-
-/// The cause of a leadership transfer that is retried on a schedule, and not by the next reconcile.
-pub const PREFERRED_ZONE: &str = "which is in one of spec.preferredLeaderZones";
-/// Like [`PREFERRED_ZONE`], for a transfer away from a tie-breaker.
-pub const TIE_BREAKER: &str = "because a tie-breaker hands leadership on";
 
 /// One write. Each step carries its own preconditions, which the API server or the leader checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -240,8 +236,8 @@ pub struct LeaderTransfer {
     pub next: ServerId,
     /// The pod of that voter.
     pub pod: String,
-    /// Why that voter was chosen, as a clause for messages.
-    pub cause: &'static str,
+    /// What the gate has allowed.
+    pub permit: Permit,
 }
 
 /// A pod to delete so that its StatefulSet recreates it.
@@ -255,18 +251,8 @@ pub struct Restart {
     pub uid: String,
     /// The reason for the restart, for messages.
     pub cause: String,
-}
-
-impl Restart {
-    /// Returns the restart of `member` in its current `pod`.
-    pub fn of(member: &Member, pod: &Pod, cause: &str) -> Self {
-        Self {
-            server: member.id,
-            pod: member.pod.clone(),
-            uid: pod.uid.clone(),
-            cause: cause.to_owned(),
-        }
-    }
+    /// What the gate has allowed.
+    pub permit: Permit,
 }
 
 impl Step {
@@ -297,20 +283,21 @@ impl Step {
         }
     }
 
-    /// Returns the step that deletes the pod of a server that is not needed in its current state.
+    /// Returns the step that deletes a pod that belongs to no member, or that has never run.
     pub fn replace_idle(member: &Member, pod: &Pod, cause: &str) -> Self {
-        let restart = Restart::of(member, pod, cause);
-        Self::ReplaceIdle { restart, resource_version: pod.resource_version.clone() }
+        Self::restart_pod(Permit::UNNEEDED_POD, member, pod, cause)
     }
 
-    /// Returns the step that restarts a server: an eviction if its pod is ready, and a deletion
-    /// otherwise.
-    pub fn restart_pod(member: &Member, pod: &Pod, cause: &str) -> Self {
-        match pod.ready {
-            Readiness::Since(_) => Self::Evict(Restart::of(member, pod, cause)),
-            // The PodDisruptionBudget does not count an unready pod, and would only block its
-            // repair.
-            Readiness::NotSince(_) => Self::replace_idle(member, pod, cause),
+    /// Returns the step that restarts a server. It evicts the pod if the PodDisruptionBudget counts
+    /// it. The budget would only block the repair of another pod.
+    pub fn restart_pod(permit: Permit, member: &Member, pod: &Pod, cause: &str) -> Self {
+        let (name, uid, cause) = (member.pod.clone(), pod.uid.clone(), cause.to_owned());
+        let restart = Restart { server: member.id, pod: name, uid, cause, permit };
+        match (permit.disruption(), pod.ready) {
+            (Disruption::Unneeded | Disruption::Recovery, _) | (_, Readiness::NotSince(_)) => {
+                Self::ReplaceIdle { restart, resource_version: pod.resource_version.clone() }
+            }
+            (_, Readiness::Since(_)) => Self::Evict(restart),
         }
     }
 
@@ -389,8 +376,8 @@ impl Step {
 
     /// Whether the step transfers leadership to a preferred zone, or away from a tie-breaker.
     pub fn is_for_preferred_zone(&self) -> bool {
-        let causes = [PREFERRED_ZONE, TIE_BREAKER];
-        matches!(self, Self::TransferLeadership(it) if causes.contains(&it.cause))
+        let requested = Disruption::RequestedTransfer;
+        matches!(self, Self::TransferLeadership(it) if it.permit.disruption() != requested)
     }
 
     /// Whether the step writes certificates, or makes a kubelet fetch them.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::PlanContext;
+use super::gate::settling_seconds;
 use super::wait::Wait;
 use crate::crd::status::{WaitStatus, WaitSubject};
 use crate::model::desired::Desired;
@@ -13,13 +14,6 @@ use crate::model::reasons::Reason;
 use crate::observed::inventory::Readiness;
 use crate::observed::memory::Age;
 use crate::observed::server::{Server, ServerState};
-
-/// The number of crashes per pod that are tolerated. After more, a brief period of readiness does
-/// not count as healthy.
-const CRASHES_TOLERATED: i32 = 1;
-/// How long a crash-looping server must stay ready to count as healthy. The kubelet resets its
-/// backoff after the same time.
-const CRASHED_READY_SECONDS: i64 = 600;
 
 /// How long a process may fail its readiness probe before it is assumed not to be a working server.
 /// The first election of an ensemble takes a few seconds.
@@ -37,22 +31,6 @@ pub const START_SECONDS_MAX: i64 = 900;
 
 /// The time after the grace period within which a healthy kubelet removes a pod.
 const SHUTDOWN_SLACK_SECONDS: i64 = 60;
-
-/// Returns how often the server's process has crashed in its current pod.
-pub fn crashes(server: &Server) -> i32 {
-    server.pod.as_ref().map_or(0, |pod| pod.crashes)
-}
-
-/// Whether the server has crashed too often for brief readiness to count as healthy.
-pub fn is_flapping(server: &Server) -> bool {
-    crashes(server) > CRASHES_TOLERATED
-}
-
-/// Returns how many seconds the server must be ready before another server is restarted.
-pub fn settling_seconds(desired: &Desired, server: &Server) -> i64 {
-    let minimum = desired.rollout.min_ready_seconds;
-    if is_flapping(server) { minimum.max(CRASHED_READY_SECONDS) } else { minimum }
-}
 
 /// Returns the seconds until the server has been ready for long enough, or 0 if it already has.
 pub fn seconds_to_settle(context: &PlanContext<'_>, server: &Server) -> i64 {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::gate::{Disruption, Holds};
 use super::revisions::LastGood;
 use super::step::PlanBuilder;
 use crate::crd::spec::{ClientTlsMode, Mode};
@@ -96,7 +97,8 @@ impl TlsState {
     /// Adds the waits, and the steps that refresh volumes. Those steps come last, because they
     /// change pods that other steps name by version. `is_rolled_out` says whether all voters run
     /// the target revision.
-    pub fn plan_rest(&self, desired: &Desired, is_rolled_out: bool, builder: &mut PlanBuilder) {
+    pub fn plan_rest(&self, holds: Holds<'_>, is_rolled_out: bool, builder: &mut PlanBuilder) {
+        let desired = holds.desired;
         let is_running = desired.mode == Mode::Running;
         let is_pending = self.stage != desired.servers.tls && is_running;
         if let Some(plan) = &self.certificates {
@@ -115,10 +117,8 @@ impl TlsState {
             }
         }
         if is_pending && is_rolled_out && desired.problem.is_none() {
-            let reason = match desired.rollout.paused {
-                true => Reason::RolloutPaused,
-                false => Reason::TlsChanging,
-            };
+            let hold = holds.check(Disruption::Revision, None).err();
+            let reason = hold.and_then(|it| it.requested()).unwrap_or(Reason::TlsChanging);
             builder.wait(reason, self.pending_message(desired));
         }
     }

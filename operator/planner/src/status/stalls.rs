@@ -22,7 +22,6 @@ use crate::plan::rollout::password;
 use crate::plan::rollout::phase::Phase;
 use crate::plan::step::{Step, Wait};
 use crate::plan::storage::volumes::Resize;
-use crate::plan::timing;
 use crate::plan::{Plan, Report};
 
 /// Returns the memory for the next reconcile, after the steps of `plan` had this `outcome`.
@@ -151,7 +150,7 @@ fn wait_cause(report: &Report, wait: &Wait) -> Option<Cause> {
         subject: wait.server.map_or(Subject::Ensemble, Subject::Server),
         deadline,
         message,
-        is_crash_loop: wait.server.is_some() && servers().any(timing::is_flapping),
+        is_crash_loop: wait.server.is_some() && servers().any(Server::is_flapping),
         progress,
     })
 }

@@ -11,8 +11,8 @@ use planner::observed::quorum_view::{LeaderView, QuorumView};
 use planner::observed::server::ServerState;
 use planner::outcome::Outcome;
 use planner::plan::final_check::{Exception, deletion_exception, enforce, stop_exception};
+use planner::plan::majority::{Shortfall, check_restart, check_stop};
 use planner::plan::members::persisted_state;
-use planner::plan::rollout::majority::{Shortfall, check_restart, check_stop};
 use planner::plan::step::Step;
 use planner::plan::{Plan, Report};
 use planner::stored::members_json::{Fence, MemberTable, Recovered};
@@ -80,7 +80,8 @@ impl Check {
 
     fn restart(&self, ordinal: usize) -> Step {
         let server = &self.report.servers[ordinal];
-        Step::restart_pod(&server.member, server.pod.as_ref().unwrap(), "a test")
+        let deletion = Step::replace_idle(&server.member, server.pod.as_ref().unwrap(), "a test");
+        Step::Evict(deletion.restart().unwrap().clone())
     }
 
     fn delete(&self, kind: Kind, name: &str) -> Step {

@@ -64,7 +64,7 @@ fn metrics_without_a_required_series_are_rejected() {
             .map(|l| format!("{l}\n"))
             .collect();
         let error = ServerReport::parse(&body).unwrap_err();
-        assert!(error.0.contains(name), "{error}");
+        assert!(error.to_string().contains(name), "{error}");
     }
 }
 

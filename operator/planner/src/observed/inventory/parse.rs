@@ -115,8 +115,8 @@ fn parsed<T: DeserializeOwned>(
         return Err(ReadError::Foreign(foreign_owner_message(map, name)));
     }
     let text = map.data.as_ref().and_then(|data| data.get(key));
-    let text =
-        text.ok_or_else(|| ObserveError(format!("ConfigMap {map_name} has no key {key}")))?;
+    let text = text
+        .ok_or_else(|| ObserveError::Invalid(format!("ConfigMap {map_name} has no key {key}")))?;
     serde_json::from_str(text).map_err(|error| {
         ReadError::Unknown(format!("failed to parse {key} in ConfigMap {map_name}: {error}"))
     })

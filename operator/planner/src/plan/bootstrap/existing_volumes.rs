@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::crd::spec::{Claim, Storage};
+use crate::crd::status::StorageStatus;
 use crate::model::desired::Desired;
 use crate::model::drift::quantity;
 use crate::model::ensemble::Ensemble;
@@ -245,13 +246,12 @@ fn is_log(claim: &str) -> bool {
     names::pod(claim).is_some_and(|pod| names::log_claim(pod) == *claim)
 }
 
-/// Returns `desired` with whether its storage classes are changing. An edit before the ensemble has
-/// formed restarts the bootstrap instead.
-pub fn with_class_change(mut desired: Desired, inventory: &Inventory) -> Desired {
+/// Returns the storage classes in the spec, and whether they are changing. An edit before the
+/// ensemble has formed restarts the bootstrap instead.
+pub fn class_change(desired: &Desired, inventory: &Inventory) -> StorageStatus {
     let recorded = &inventory.recorded;
     let before = recorded.storage.as_ref().filter(|it| it.changing || recorded.bootstrapped);
-    desired.classes = desired.classes.following(before);
-    desired
+    desired.classes.following(before)
 }
 
 /// Whether the volumes have moved to the data class in the spec. The bootstrap ConfigMap is
@@ -265,19 +265,19 @@ fn has_moved(desired: &Desired, inventory: &Inventory) -> bool {
     is_recorded || volumes.any(|(_, it)| may_have_member_data(it) && it.storage_class == *class)
 }
 
-/// Returns `desired` with the log placement and storage class that the servers actually have.
+/// Gives `desired` the log placement and storage class that the servers actually have.
 ///
 /// The spec can differ from them after an edit just as the ensemble formed, under an earlier
 /// release, or while the status was lost. Such an edit must not take a server down, so it is
 /// ignored and reported until it is reverted.
-pub fn with_existing_storage(
-    desired: &Desired,
+pub fn keep_existing_storage(
+    desired: &mut Desired,
     inventory: &Inventory,
     builder: &mut PlanBuilder,
-) -> Desired {
+) {
     let bootstrap = inventory.bootstrap.iter().flatten().next();
     let initial = bootstrap.and_then(|bootstrap| bootstrap.storage.as_ref());
-    let requested = &desired.storage;
+    let requested = desired.storage.clone();
     let (data, log) = match (owned_sets(desired, inventory).next(), initial) {
         (Some((_, set)), _) => (
             stateful_set::claim(set, names::DATA_VOLUME),
@@ -292,7 +292,6 @@ pub fn with_existing_storage(
             (claimed_data(inventory, &requested.data.claim), log)
         }
     };
-    let mut kept = desired.clone();
     if log.is_some() != requested.log.is_some() {
         let location = if log.is_some() { "on separate PVCs" } else { "on its data PVCs" };
         let message = format!(
@@ -300,8 +299,8 @@ pub fn with_existing_storage(
              {location}, and they cannot be moved. Revert the change."
         );
         builder.wait(Reason::StorageElsewhere, message);
-        kept.servers.has_log_volume = log.is_some();
-        kept.storage.log = log;
+        desired.servers.has_log_volume = log.is_some();
+        desired.storage.log = log;
     }
     // Until the ensemble has formed, a class change restarts the bootstrap with new PVCs.
     let has_claimed = initial.is_none() && owned_sets(desired, inventory).next().is_none();
@@ -315,7 +314,6 @@ pub fn with_existing_storage(
              the volumes, make it again once the ensemble is ready."
         );
         builder.wait(Reason::StorageElsewhere, message);
-        kept.storage.data.claim.storage_class_name = class;
+        desired.storage.data.claim.storage_class_name = class;
     }
-    kept
 }

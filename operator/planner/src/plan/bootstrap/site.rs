@@ -63,7 +63,7 @@ pub fn joins(desired: &Desired, inventory: &Inventory, has_data: bool) -> Result
             }
             Some(Ok(it)) if it.has_formed() => "it has data",
             Some(Ok(_)) => continue,
-            Some(Err(error)) => error.0.as_str(),
+            Some(Err(error)) => &error.to_string(),
             None => "its site is Lost",
         };
         let (site, address) = (member.zone.unwrap_or_default(), member.address);
@@ -217,16 +217,14 @@ pub fn copy_message(desired: &Desired, table: &MemberTable) -> Option<String> {
     })
 }
 
-/// Returns `desired` with an error if its sites do not fit the existing servers.
-pub fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
-    if desired.problem.is_none() && are_used(&desired, inventory) {
-        let table = inventory.members().map(|stored| &stored.table);
-        let problem = table.filter(|_| inventory.recorded.bootstrapped);
-        let problem = problem.and_then(|table| conflict(&desired, table));
-        let problem = problem.or_else(|| taken_id(&desired, inventory));
-        desired.problem = problem.map(SpecError::Sites);
+/// Returns an error if the sites do not fit the existing servers.
+pub fn problem(desired: &Desired, inventory: &Inventory) -> Option<SpecError> {
+    if !are_used(desired, inventory) {
+        return None;
     }
-    desired
+    let stored = inventory.members().filter(|_| inventory.recorded.bootstrapped);
+    let problem = stored.and_then(|stored| conflict(desired, &stored.table));
+    problem.or_else(|| taken_id(desired, inventory)).map(SpecError::Sites)
 }
 
 fn conflict(desired: &Desired, table: &MemberTable) -> Option<String> {

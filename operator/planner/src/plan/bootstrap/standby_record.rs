@@ -49,15 +49,14 @@ pub fn rebuild(desired: &Desired, source: SourceEnsemble, inventory: &Inventory)
     standby
 }
 
-/// Returns `desired` with the Secrets that the pods mount. A standby keeps those of the recorded
-/// source if the spec has none. An ensemble that never was a standby mounts nothing.
-pub fn with_secrets(mut desired: Desired, standby: Option<&Standby>) -> Desired {
-    let Some(standby) = standby else { return desired };
+/// Adds the Secrets that the pods mount. A standby keeps those of the recorded source
+/// if the spec has none. An ensemble that never was a standby mounts nothing.
+pub fn add_secrets(desired: &mut Desired, standby: Option<&Standby>) {
+    let Some(standby) = standby else { return };
     let requested = desired.standby.as_ref().map(|request| &request.source);
     let recorded = Some(&standby.source).filter(|_| standby.belongs_to_source());
     let secrets = requested.or(recorded).map(|source| source.secrets.clone());
     desired.servers.source_secrets = secrets.unwrap_or_default();
-    desired
 }
 
 fn annotated_source(inventory: &Inventory) -> Option<SourceEnsemble> {

@@ -83,7 +83,7 @@ pub fn unreachable(context: &PlanContext<'_>, server: &Server) -> Option<String>
         (Usage::Clients, _) => return None,
         _ if server.has_vote => return None,
         (_, Some(Ok(report))) if report.id != id => {
-            (Some(ObserveError(format!("server {} responds", report.id))), String::new())
+            (Some(ObserveError::Invalid(format!("server {} responds", report.id))), String::new())
         }
         // A server is up only if the other sites that have checked its ports reach them.
         _ if outside.probes.contains_key(&at) => return None,

@@ -14,11 +14,12 @@ use crate::observed::inventory::Readiness;
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
+use crate::plan::gate::Disruption;
 use crate::plan::membership::Membership;
-use crate::plan::rollout::{RolloutState, majority};
+use crate::plan::rollout::RolloutState;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS, display_name};
-use crate::plan::{site_gate, templates};
+use crate::plan::{majority, site_gate};
 use crate::stored::members_json::{Fence, StartupDirectives};
 
 /// Returns the directives that the members ConfigMap should contain.
@@ -51,26 +52,25 @@ pub fn already_in_effect(context: &PlanContext<'_>) -> StartupDirectives {
 /// Returns the restart of a server that started with outdated directives, if one is due.
 pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState) -> Option<Step> {
     let directives = context.directives();
-    let is_healthy = matches!(context.view, QuorumView::Healthy(_));
     context.servers.iter().find_map(|server| {
         let (id, pod) = (Some(server.member.id), server.live_pod()?);
         let predates_fence =
             directives.fence.iter().any(|it| it.stale_pod_uid.as_ref() == Some(&pod.uid));
-        let is_spare =
-            is_healthy && majority::check_stop(context.view, &[server.member.id]).is_ok();
-        let detail = if server.is_fenced() && directives.fenced() != id {
+        let is_lifted = server.is_fenced() && directives.fenced() != id;
+        let detail = if is_lifted {
             "its fence was lifted"
-        } else if is_spare && predates_fence && responds(server) {
+        } else if predates_fence && responds(server) {
             "it must start fenced (spec.maintenance.fenced)"
-        } else if is_spare && directives.resync == id && server.is_misplaced() {
+        } else if directives.resync == id && server.is_misplaced() {
             "it must quarantine another server's data on its volume and resync"
-        } else if is_spare && site_gate::is_left_behind(context, server) {
+        } else if site_gate::is_left_behind(context, server) {
             "it must read the current voters, because it does not find their leader"
         } else {
             return None;
         };
-        let is_due = templates::is_applied(context, &rollout.templates, &server.member.zone);
-        is_due.then(|| Step::restart_pod(&server.member, pod, detail))
+        let disruption = if is_lifted { Disruption::Unfence } else { Disruption::Directive };
+        let permit = rollout.gate(context).permit(disruption, server).ok()?;
+        Some(Step::restart_pod(permit, &server.member, pod, detail))
     })
 }
 

@@ -13,10 +13,11 @@ use crate::model::reasons::Reason;
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
+use crate::plan::gate::Disruption;
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
 use crate::plan::site_gate;
-use crate::plan::step::{LeaderTransfer, PREFERRED_ZONE, PlanBuilder, Step, TIE_BREAKER};
+use crate::plan::step::{LeaderTransfer, PlanBuilder, Step};
 use crate::stored::members_json::LeaderMoved;
 
 /// Why leadership moves without a request, and how soon.
@@ -24,7 +25,7 @@ use crate::stored::members_json::LeaderMoved;
 struct Policy {
     /// The field of the spec that asks for it.
     field: &'static str,
-    cause: &'static str,
+    disruption: Disruption,
     /// How long the voters must be unchanged before a transfer.
     stable_period: Duration,
     /// The initial delay before another transfer, if leadership did not stay.
@@ -34,14 +35,14 @@ struct Policy {
 /// A restart is often followed by another one, or by more manual work.
 const TO_PREFERRED: Policy = Policy {
     field: "spec.preferredLeaderZones",
-    cause: PREFERRED_ZONE,
+    disruption: Disruption::PreferredZone,
     stable_period: Duration::from_secs(60),
     backoff_seconds_min: 600,
 };
 /// Every write is slower while a tie-breaker leads, so it hands leadership on at once.
 const FROM_TIE_BREAKER: Policy = Policy {
     field: "spec.sites[].tieBreaker",
-    cause: TIE_BREAKER,
+    disruption: Disruption::TieBreaker,
     stable_period: Duration::ZERO,
     backoff_seconds_min: 15,
 };
@@ -55,7 +56,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
         builder.steps.iter().all(Step::is_for_volume) && site_gate::lock_blocker(context).is_none();
     // A tie-breaker is often elected when a site is lost, so this does not wait for steady state.
     if is_free && context.server(leader_view.leader).is_some_and(|it| it.member.is_tie_breaker()) {
-        return plan_preferred(context, leader_view, FROM_TIE_BREAKER, builder);
+        return plan_preferred(context, rollout, leader_view, FROM_TIE_BREAKER, builder);
     }
     let is_steady = is_free
         && site_gate::rolling_site(context).is_none()
@@ -69,14 +70,15 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     }
     let request = context.desired.leader_transfer.as_ref();
     match request.filter(|request| request.epoch == leader_view.epoch) {
-        Some(request) => plan_requested(context, leader_view, &request.to, builder),
-        None => plan_preferred(context, leader_view, TO_PREFERRED, builder),
+        Some(request) => plan_requested(context, rollout, leader_view, &request.to, builder),
+        None => plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder),
     }
 }
 
 /// Plans the transfer to `pod`. It starts a new epoch, which ends the request.
 fn plan_requested(
     context: &PlanContext<'_>,
+    rollout: &RolloutState,
     leader_view: &LeaderView,
     pod: &str,
     builder: &mut PlanBuilder,
@@ -91,20 +93,22 @@ fn plan_requested(
         return builder.wait(Reason::LeaderElsewhere, message);
     };
     let Some(leader) = context.leader(leader_view).filter(|leader| leader.pod != pod) else {
-        return plan_preferred(context, leader_view, TO_PREFERRED, builder);
+        return plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder);
     };
+    let permit = rollout.gate(context).permit(Disruption::RequestedTransfer, next);
     let (version, next, pod) = (leader_view.version, next.member.id, pod.to_owned());
-    let cause = "as spec.leaderTransfer requests";
-    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
+    let transfer = |permit| LeaderTransfer { leader, version, next, pod, permit };
+    builder.steps.extend(permit.map(transfer).map(Step::TransferLeadership));
 }
 
 fn plan_preferred(
     context: &PlanContext<'_>,
+    rollout: &RolloutState,
     leader_view: &LeaderView,
     policy: Policy,
     builder: &mut PlanBuilder,
 ) {
-    let Policy { field, cause, stable_period, backoff_seconds_min } = policy;
+    let Policy { field, disruption, stable_period, backoff_seconds_min } = policy;
     let (Some(stored), Some(leader), Some(next)) = (
         context.inventory.members(),
         context.leader(leader_view),
@@ -114,10 +118,13 @@ fn plan_preferred(
     };
     let pod = &next.member.pod;
     let transfer = format!("Leadership transfer from {} to {pod} ({field})", leader.pod);
-    if context.desired.rollout.paused {
-        let message = format!("{transfer} is postponed because spec.rollout.paused is true.");
-        return builder.wait(Reason::LeaderElsewhere, message);
-    }
+    let permit = match rollout.gate(context).permit(disruption, next) {
+        Ok(permit) => permit,
+        Err(blocker) => {
+            let message = format!("{transfer} is postponed because {blocker}.");
+            return builder.wait(Reason::LeaderElsewhere, message);
+        }
+    };
     let moved = stored.table.leader_moved.as_ref();
     let recent = moved.map(|moved| (moved, context.now.duration_since(moved.at.0).as_secs()));
     // Ignore a timestamp in the future: the clock was set back.
@@ -150,7 +157,7 @@ fn plan_preferred(
     let purpose = format!("record the leadership transfer to server {}", next.member.id);
     builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
     let (version, next, pod) = (leader_view.version, next.member.id, pod.clone());
-    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, cause }));
+    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, permit }));
 }
 
 /// Returns an in-sync voter that should lead instead. Only the leader's own site moves leadership.

@@ -10,17 +10,17 @@ use crate::model::revision::Revision;
 use crate::objects::pods;
 use crate::observed::inventory::{Inventory, Readiness};
 
-/// Returns `desired` with its mistakes, as its problem or as warnings.
-pub(crate) fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
+/// Adds the mistakes of a spec that has no other problem, as its problem or as warnings.
+pub(crate) fn add_mistakes(desired: &mut Desired, inventory: &Inventory) {
     if desired.problem.is_some() {
-        return desired;
+        return;
     }
     let tree_bytes = inventory.group.tree_bytes();
     let config = desired.servers.config.iter().map(|(key, value)| (&**key, &**value)).collect();
-    let in_pods = mistakes::in_pods(&pods::containers(&desired), tree_bytes);
+    let in_pods = mistakes::in_pods(&pods::containers(desired), tree_bytes);
     // Most specs have no mistake, and need no revision parsed.
     if !in_pods.is_empty() || !mistakes::in_config(&config, false).is_empty() {
-        let in_use = revisions_in_use(&desired, inventory);
+        let in_use = revisions_in_use(desired, inventory);
         let is_other = |it: &Revision| {
             desired.with_image_defaults(&it.image_defaults).servers.image != it.image()
         };
@@ -35,7 +35,6 @@ pub(crate) fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
     let data = mistakes::in_size("spec.storage.data.size", &storage.data.claim, 0);
     let log = storage.log.as_ref().and_then(|it| mistakes::in_size("spec.storage.log.size", it, 0));
     desired.warnings.extend(data.into_iter().chain(log));
-    desired
 }
 
 /// Returns the last good revision, and the revisions of the ready pods.

@@ -15,8 +15,7 @@ use crate::plan::timing;
 /// does not, and neither does the restart of a server that is not healthy.
 pub fn holds(context: &PlanContext<'_>, server: &Server) -> bool {
     let (inventory, nodes) = (context.inventory, &context.inventory.nodes);
-    let Some(name) = server.node().filter(|_| server.is_up() && !timing::is_flapping(server))
-    else {
+    let Some(name) = server.node().filter(|_| server.is_up() && !server.is_flapping()) else {
         return false;
     };
     let is_unknown = matches!(nodes.unread, Some(Unread::Failed(_)));

@@ -205,13 +205,13 @@ fn server_timeout(context: &PlanContext<'_>, server: &Server, target: &str) -> O
             let allowed = if is_needed { allowed.min(STUCK_SECONDS) } else { allowed };
             // A crash-looping server may be briefly ready after each start, so use the age of its
             // pod.
-            let flapping = timing::is_flapping(server);
+            let flapping = server.is_flapping();
             let down = match flapping {
                 true => timing::pod_seconds(context, server),
                 false => timing::not_ready_seconds(context, server)?,
             };
             let failed = if flapping {
-                format!("crashed {} times on the new revision", timing::crashes(server))
+                format!("crashed {} times on the new revision", server.crashes())
             } else {
                 format!("did not become ready on the new revision within {allowed} s")
             };

@@ -9,9 +9,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::RolloutState;
-use super::gates::{self, Blocker};
+use super::restarting::restart_unchanged;
 use crate::model::desired::Desired;
-use crate::model::reasons::Reason;
 use crate::names::{self, DIGEST_KEY};
 use crate::objects::secret::{self, Digests, PasswordChange};
 use crate::objects::{self, Object};
@@ -19,7 +18,7 @@ use crate::observed::inventory::{ContainerState, Inventory, Kind, ObjectKey, Pod
 use crate::observed::memory::LeaderRefusal;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
-use crate::plan::membership::Membership;
+use crate::plan::gate::Disruption;
 use crate::plan::step::{PlanBuilder, Purpose, Step};
 use crate::plan::timing::{self, LOST_SECONDS};
 
@@ -106,29 +105,10 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut 
     let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
     let up = stale(context).filter(|server| server.is_up());
     let Some(next) = up.min_by_key(|server| Some(server.member.id) == leader) else { return };
-    // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
-    if !rollout.phase.is_at_rest()
-        || context.desired.problem.is_some()
-        || context.fenced().is_some()
-        || matches!(context.membership, Membership::Foreign(_))
-    {
-        return;
-    }
     let secret = key(context);
-    let due =
-        format!("{} needs a restart to load the changed {secret}", timing::display_name(next));
-    if context.desired.rollout.paused {
-        return builder
-            .wait(Reason::RolloutPaused, format!("{due}, but spec.rollout.paused is true."));
-    }
-    match gates::check_restart(context, rollout, next) {
-        Err(Blocker { left, detail }) => {
-            builder.wait_until(left, Reason::RollingRestart, format!("{due}; {detail}."))
-        }
-        Ok(()) => builder.steps.extend(next.pod.as_ref().map(|pod| {
-            Step::restart_pod(&next.member, pod, &format!("the password in {secret} has changed"))
-        })),
-    }
+    let need = format!("to load the changed {secret}");
+    let cause = format!("the password in {secret} has changed");
+    restart_unchanged(context, rollout, (Disruption::Password, next), [&need, &cause], builder);
 }
 
 /// Returns the servers whose pods were running when the password changed.

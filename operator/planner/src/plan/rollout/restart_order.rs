@@ -142,7 +142,7 @@ fn next_with_quorum(
         let Server { member, .. } = server;
         let zone = zones.iter().position(|zone| zone.name == member.zone);
         let is_proven = !is_unproven(server, last_good);
-        let is_steady = !timing::is_flapping(server);
+        let is_steady = !server.is_flapping();
         // A joining server that is down serves no clients and proves nothing, so it comes last. The
         // exception is when no voter may restart, because one is down or there is only one. The
         // joining server may then be the replacement that is needed.

@@ -8,17 +8,14 @@ use serde_json::{Value, json};
 
 use super::RolloutState;
 use super::cordon;
-use super::gates::{self, Blocker};
-use super::majority;
 use super::phase::Phase;
-use crate::model::reasons::Reason;
+use super::restarting::restart_unchanged;
 use crate::names::{IGNORED_RESTART_ANNOTATION, RESTARTED_AT_ANNOTATION};
 use crate::objects::{self, Object};
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
-use crate::plan::membership::Membership;
-use crate::plan::step::{PlanBuilder, Step};
-use crate::plan::timing;
+use crate::plan::gate::Disruption;
+use crate::plan::step::PlanBuilder;
 
 /// Annotates `set` with the request that its StatefulSet, `live`, had before this operator first
 /// wrote it. Earlier releases ignored requests, and an operator upgrade must restart no server.
@@ -57,37 +54,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let next = pending.min_by_key(|it| {
         (cordon::holds(context, it), !it.is_stopped(), it.is_up(), Some(it.member.id) == leader)
     });
-    let Some(next) = next else { return };
-    // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
-    if rollout.phase != Phase::Complete
-        || context.desired.problem.is_some()
-        || matches!(context.membership, Membership::Foreign(_))
-    {
-        return;
-    }
-    let cause = "kubectl rollout restart";
-    let due = format!("{} needs a restart for {cause}", timing::display_name(next));
-    if let Some(pause) = gates::pause(context) {
-        return builder.wait(Reason::RolloutPaused, format!("{due}, but {pause}."));
-    }
-    if cordon::holds(context, next) {
-        return cordon::report(next, builder);
-    }
-    // A quorum that serves without a stopped server does not need it. The kubelet's report alone
-    // is no proof, because the server may have started since.
-    let is_spare = majority::check_restart(context.view, next.member.id).is_ok();
-    let checked = match next.is_stopped() && is_spare {
-        true => gates::check_template(context, rollout, next),
-        false => gates::check_restart(context, rollout, next),
-    };
-    match checked {
-        Err(Blocker { left, detail }) => {
-            builder.wait_until(left, Reason::RollingRestart, format!("{due}; {detail}."));
-        }
-        Ok(()) => builder.steps.extend(
-            next.pod
-                .as_ref()
-                .map(|pod| Step::restart_pod(&next.member, pod, &format!("requested by {cause}"))),
-        ),
-    }
+    let Some(next) = next.filter(|_| rollout.phase == Phase::Complete) else { return };
+    let words = ["for kubectl rollout restart", "requested by kubectl rollout restart"];
+    restart_unchanged(context, rollout, (Disruption::RolloutRestart, next), words, builder);
 }

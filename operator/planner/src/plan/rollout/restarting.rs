@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use super::RolloutState;
 use super::cordon;
-use super::majority;
 use super::phase::Phase;
 use crate::model::deadlines::NEW_NODE;
 use crate::model::drift;
-use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::model::revision::template_revision;
 use crate::objects;
@@ -17,6 +15,8 @@ use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::{Server, ServerState};
 use crate::plan::context::PlanContext;
 use crate::plan::format::{counted, list_servers};
+use crate::plan::gate::{self, Blocker, Disruption, Permit};
+use crate::plan::membership::Membership;
 use crate::plan::step::{PlanBuilder, Step, Wait};
 use crate::plan::templates;
 use crate::plan::timing::{self, START_SECONDS_MAX, STUCK_SECONDS};
@@ -110,7 +110,8 @@ fn quorum_wait(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
 /// a quorum as they are, and no serving server is touched.
 fn restart_stuck(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
     for server in context.servers.iter().filter(|s| rollout.next.contains(&s.member.id)) {
-        builder.steps.extend(restart(context, rollout, server, ""));
+        let permit = rollout.gate(context).permit(Disruption::WithoutQuorum, server).ok();
+        builder.steps.extend(permit.and_then(|it| restart(context, rollout, it, server, "")));
     }
     report_down_servers(context, builder);
     quorum_wait(context, builder);
@@ -156,43 +157,34 @@ fn restart_next(
     }
     // A server without a pod gets the new revision from its StatefulSet's template.
     let Some(server) = next.filter(|server| server.pod.is_some()) else { return };
-    let voters = leader_view.voters.len();
     let id = server.member.id;
-    if let Some((left, message)) = recently_started(context, id) {
-        return builder.wait_until(left, Reason::Settling, message);
-    }
-    if let Err(shortfall) = majority::check_restart(context.view, id) {
-        let message = format!("Cannot restart server {id}: {shortfall}.");
-        return builder.wait(Reason::MajorityAtRisk, message);
-    }
-    let note = match (id == leader_view.leader, voters) {
+    let note = match (id == leader_view.leader, leader_view.voters.len()) {
         (true, 1) => " (it is the only voter, so clients wait until it is back)",
         (true, _) => " (the leader restarts last and transfers leadership before it exits)",
         (false, _) => "",
     };
-    builder.steps.extend(restart(context, rollout, server, note));
-}
-
-/// Returns the remaining delay and a message if a voter other than `next` has only just come up, on
-/// any revision. It may fail again while `next` is down.
-fn recently_started(context: &PlanContext<'_>, next: ServerId) -> Option<(Duration, String)> {
-    let seconds = context.desired.rollout.min_ready_seconds;
-    let left = |server: &Server| seconds - timing::seconds_in_state(context, server);
-    let voters = context.servers.iter().filter(|it| it.has_vote && it.member.id != next);
-    let server = voters.filter(|it| it.is_up()).max_by_key(|it| left(it))?;
-    let (id, left) = (server.member.id, left(server));
-    let message = format!(
-        "Server {id} has just come up. The next restart follows once it has been healthy for \
-         {seconds} s."
-    );
-    (left > 0).then(|| (Duration::from_secs(left.unsigned_abs()), message))
+    match rollout.gate(context).permit(Disruption::Revision, server) {
+        Ok(permit) => builder.steps.extend(restart(context, rollout, permit, server, note)),
+        Err(Blocker::Settling { server, seconds, left }) => {
+            let message = format!(
+                "Server {server} has just come up. The next restart follows once it has been \
+                 healthy for {seconds} s."
+            );
+            builder.wait_until(left, Reason::Settling, message);
+        }
+        Err(Blocker::Majority(shortfall)) => {
+            let message = format!("Cannot restart server {id}: {shortfall}.");
+            builder.wait(Reason::MajorityAtRisk, message);
+        }
+        Err(other) => builder.wait(Reason::TemplatePending, format!("Server {id} is {other}.")),
+    }
 }
 
 fn settling_message(context: &PlanContext<'_>, server: &Server) -> String {
-    let seconds = timing::settling_seconds(context.desired, server);
+    let seconds = gate::settling_seconds(context.desired, server);
     let id = server.member.id;
-    match timing::crashes(server) {
-        crashes if timing::is_flapping(server) => format!(
+    match server.crashes() {
+        crashes if server.is_flapping() => format!(
             "Server {id} crashed {crashes} times on the new revision. The next restart follows \
              after {seconds} s without a crash."
         ),
@@ -206,6 +198,7 @@ fn settling_message(context: &PlanContext<'_>, server: &Server) -> String {
 fn restart(
     context: &PlanContext<'_>,
     rollout: &RolloutState,
+    permit: Permit,
     server: &Server,
     note: &str,
 ) -> Option<Step> {
@@ -216,7 +209,42 @@ fn restart(
     }
     let old = pod.revision.as_ref().and_then(|name| context.revision(name));
     let what = old.map_or_else(|| "its revision is unknown".to_owned(), |old| new.difference(&old));
-    Some(Step::restart_pod(&server.member, pod, &format!("{what}{note}")))
+    Some(Step::restart_pod(permit, &server.member, pod, &format!("{what}{note}")))
+}
+
+/// Plans the restart of `server` on its current revision, or adds a wait. `need` follows the words
+/// "needs a restart", and `cause` describes the step.
+pub fn restart_unchanged(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    (disruption, server): (Disruption, &Server),
+    [need, cause]: [&str; 2],
+    builder: &mut PlanBuilder,
+) {
+    // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
+    if !rollout.phase.is_at_rest()
+        || context.desired.problem.is_some()
+        || matches!(context.membership, Membership::Foreign(_))
+    {
+        return;
+    }
+    let due = format!("{} needs a restart {need}", timing::display_name(server));
+    match rollout.gate(context).permit(disruption, server) {
+        Err(blocker) if let Some(reason) = blocker.requested() => {
+            builder.wait(reason, format!("{due}, but {blocker}."));
+        }
+        // Only the password cannot wait for days, because the operator needs it.
+        _ if disruption != Disruption::Password && cordon::holds(context, server) => {
+            cordon::report(server, builder);
+        }
+        Err(it) => builder.wait_until(it.left(), Reason::RollingRestart, format!("{due}; {it}.")),
+        Ok(permit) => {
+            let pod = server.pod.iter();
+            builder
+                .steps
+                .extend(pod.map(|it| Step::restart_pod(permit, &server.member, it, cause)));
+        }
+    }
 }
 
 /// Whether the server neither serves clients nor counts towards the quorum.
@@ -268,8 +296,7 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     let has_been_down_for_long =
         || is_down && timing::not_ready_seconds(context, server) >= Some(START_SECONDS_MAX);
     // A crash-looping server runs between two backoffs, but is still stuck.
-    let is_stuck =
-        (server.is_stuck() && has_lasted) || (was_reported && timing::is_flapping(server));
+    let is_stuck = (server.is_stuck() && has_lasted) || (was_reported && server.is_flapping());
     match is_stuck || has_been_down_for_long() {
         true => Reason::CannotStart,
         false => Reason::MemberDown,

@@ -23,10 +23,8 @@ use crate::observed::memory::Age;
 use crate::observed::nodes::LostNode;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
-use crate::plan::membership::Membership;
+use crate::plan::gate::{Blocker, Disruption, Gate, Permit};
 use crate::plan::rollout::RolloutState;
-use crate::plan::rollout::gates::{self, Blocker};
-use crate::plan::rollout::majority;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::timing::{self, LOST_SECONDS};
 
@@ -51,8 +49,9 @@ pub struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// Plans at most one replacement that `gate` allows, and reports all that are needed.
-    pub fn plan(&self, gate: impl Fn(&Server) -> Result<(), Blocker>, builder: &mut PlanBuilder) {
+    /// Plans at most one replacement, and reports all that are needed. `is_idle` says that the
+    /// objects are up to date, and that this reconcile changes no other server.
+    pub fn plan(&self, gate: &Gate<'_>, is_idle: bool, builder: &mut PlanBuilder) {
         let Self { desired, pool, inventory, servers, is_job_refused, .. } = *self;
         let probes = NodeProbes { desired, pool, inventory, servers, is_job_refused };
         builder.steps.extend(probes.clean_up_others());
@@ -63,13 +62,14 @@ impl<'a> Group<'a> {
                 continue;
             };
             let name = timing::display_name(server);
-            let steps = match left.is_zero() {
-                true if is_taken => Err(Blocker::new("waiting for another replacement")),
-                true => gate(server).and_then(|()| self.steps(server, &cause)),
-                false => {
-                    let detail = "waiting for spec.replaceLostVolumesAfterSeconds".to_owned();
-                    Err(Blocker { left, detail })
+            let steps = match gate.permit(Disruption::Replacement, server) {
+                _ if !left.is_zero() => {
+                    builder.requeue_within(left);
+                    Err(Blocker::new("waiting for spec.replaceLostVolumesAfterSeconds"))
                 }
+                _ if is_taken => Err(Blocker::new("waiting for another replacement")),
+                Ok(_) if !is_idle => Err(Blocker::new("waiting for other changes")),
+                permit => permit.and_then(|permit| self.steps(permit, server, &cause)),
             };
             if steps.is_err() || !self.is_intact(server) {
                 builder.steps.extend(probes.clean_up(server));
@@ -94,9 +94,9 @@ impl<'a> Group<'a> {
                         if self.kept_revision(server).is_some() { "" } else { " and its pod" };
                     format!("deleting its PVCs{pod}")
                 }
-                Err(Blocker { left, detail }) => {
-                    builder.requeue_within(left);
-                    detail
+                Err(blocker) => {
+                    builder.requeue_within(blocker.left());
+                    blocker.to_string()
                 }
             };
             let message = format!("{name} gets empty volumes, because {cause}; {detail}.");
@@ -235,7 +235,7 @@ impl<'a> Group<'a> {
             || !(other.is_up() || has_given_up || is_waiting_too)
     }
 
-    fn steps(&self, server: &Server, cause: &str) -> Result<Vec<Step>, Blocker> {
+    fn steps(&self, permit: Permit, server: &Server, cause: &str) -> Result<Vec<Step>, Blocker> {
         // A drained node still has its disk. Another empty server without a node would not help.
         let is_intact = self.is_intact(server);
         let lacks_room = |other: &Server| other.has_no_node() && self.cause(other).is_none();
@@ -273,7 +273,7 @@ impl<'a> Group<'a> {
         // again before the data is gone.
         if (steps.is_empty() || pod.node.is_none()) && self.kept_revision(server).is_none() {
             let cause = format!("it gets empty volumes and resyncs, because {cause}");
-            steps.push(Step::restart_pod(&server.member, pod, &cause));
+            steps.push(Step::restart_pod(permit, &server.member, pod, &cause));
         }
         Ok(steps)
     }
@@ -296,40 +296,6 @@ pub fn plan(
     let (storage, unproven) = (&desired.storage, Some(context.target).filter(|_| !is_proven));
     let group =
         Group { desired, storage, inventory, servers, ages, unproven, pool: None, is_job_refused };
-    let gate = |server: &Server| {
-        majority::check_deletion(
-            context.view,
-            rollout,
-            context.all_servers(),
-            &[server.member.id],
-        )?;
-        if context.fenced().is_some() {
-            return Err(Blocker::new("waiting until no server is fenced"));
-        }
-        gates::check_template(context, rollout, server)?;
-        if !server.is_stopped() {
-            check_running(context, rollout, server)?;
-        }
-        match is_idle && context.formed && desired.problem.is_none() {
-            true => Ok(()),
-            false => Err(Blocker::new("waiting for other changes")),
-        }
-    };
-    group.plan(gate, builder);
-}
-
-/// A server that may be running also needs the checks of a restart.
-fn check_running(
-    context: &PlanContext<'_>,
-    rollout: &RolloutState,
-    server: &Server,
-) -> Result<(), Blocker> {
-    if let Some(pause) = gates::pause(context) {
-        return Err(Blocker::new(format!("waiting because {pause}")));
-    }
-    if server.is_up() && (!rollout.phase.is_at_rest() || *context.membership != Membership::InSync)
-    {
-        return Err(Blocker::new("waiting for other changes"));
-    }
-    gates::check_restart(context, rollout, server)
+    let is_idle = is_idle && context.formed && desired.problem.is_none();
+    group.plan(&rollout.gate(context), is_idle, builder);
 }

@@ -8,7 +8,7 @@
 //! 2. Its PVCs are deleted. Kubernetes keeps them for as long as the pod exists.
 //! 3. Its pod is restarted. The new pod gets empty volumes, and the server resyncs from the leader.
 //!
-//! The callers decide when a server may move.
+//! The gate decides when a server may move.
 
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ use crate::objects::{self, Object, stateful_set};
 use crate::observed::inventory::{Kind, ObjectKey, ObservedServers, Volume};
 use crate::observed::server::Server;
 use crate::plan::format::counted;
-use crate::plan::rollout::gates::Blocker;
+use crate::plan::gate::{Blocker, Disruption, Gate, Permit};
 use crate::plan::step::{Purpose, Step};
 
 /// Servers whose storage classes are changing.
@@ -51,6 +51,12 @@ impl Next {
     /// Returns steps of the change itself, or a wait for it.
     pub fn changing(steps: Vec<Step>, detail: impl Into<String>) -> Self {
         Self { steps, reason: Reason::StorageClassChanging, detail: detail.into() }
+    }
+
+    /// Returns the wait for `blocker`.
+    pub fn blocked(blocker: &Blocker) -> Self {
+        let reason = blocker.requested().unwrap_or(Reason::StorageClassChanging);
+        Self { steps: Vec::new(), reason, detail: blocker.to_string() }
     }
 }
 
@@ -104,12 +110,30 @@ impl<'a> ClassChange<'a> {
         other.is_some_and(|uid| self.claims(server).all(|(_, _, it)| it.uid != *uid))
     }
 
-    /// Returns the next steps for `next`. The caller has checked that the other servers are up.
+    /// Returns the disruption of moving `server`, or else of moving any server.
+    pub fn disruption(&self, server: Option<&Server>) -> Disruption {
+        let has_begun = server.is_some_and(|server| self.has_begun(server));
+        if has_begun { Disruption::BegunMove } else { Disruption::StorageClass }
+    }
+
+    /// Returns the next steps for `next`. `is_idle` says that nothing else changes the servers.
     ///
     /// # Errors
-    /// Fails if the server must wait for Kubernetes, or its volumes must be kept.
-    pub fn advance(&self, next: &Server, probe: &Probe<'_>) -> Result<Next, Blocker> {
+    /// Fails if the server must wait for the gate or for Kubernetes, or must keep its volumes.
+    pub fn advance(
+        &self,
+        gate: &Gate<'_>,
+        (next, is_idle): (&Server, bool),
+        probe: &Probe<'_>,
+    ) -> Result<Next, Blocker> {
         let (id, pod) = (next.member.id, &next.member.pod);
+        let permit = gate.permit(self.disruption(Some(next)), next)?;
+        if !is_idle {
+            return Err(Blocker::new("waiting for other changes"));
+        }
+        if self.needs_new_volumes(next) {
+            gate.check_deletion(&[id])?;
+        }
         if let Err(error) = &self.observed.volumes {
             return Err(Blocker::new(format!("failed to list the PVCs: {error}")));
         }
@@ -117,10 +141,10 @@ impl<'a> ClassChange<'a> {
             let reason = Reason::StorageClassUnproven;
             return Ok(Next { steps: Vec::from_iter(step), reason, detail });
         }
-        Ok(Next::changing(self.steps(next)?, format!("moving server {id} ({pod})")))
+        Ok(Next::changing(self.steps(permit, next)?, format!("moving server {id} ({pod})")))
     }
 
-    fn steps(&self, next: &Server) -> Result<Vec<Step>, Blocker> {
+    fn steps(&self, permit: Permit, next: &Server) -> Result<Vec<Step>, Blocker> {
         let (id, pod) = (next.member.id, &next.member.pod);
         let is_other = |it: &&Server| it.member != next.member;
         if let Some(other) =
@@ -158,7 +182,7 @@ impl<'a> ClassChange<'a> {
         }
         if kept.is_empty() {
             let cause = "it gets empty volumes of the new storage class, and resyncs";
-            return Ok(vec![Step::restart_pod(&next.member, live, cause)]);
+            return Ok(vec![Step::restart_pod(permit, &next.member, live, cause)]);
         }
         Ok(kept.iter().map(|(name, _, volume)| Step::delete_claim(name, volume)).collect())
     }

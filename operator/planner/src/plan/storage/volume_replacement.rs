@@ -16,13 +16,11 @@ use crate::observed::inventory::Inventory;
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
+use crate::plan::gate::{Blocker, Disruption};
 use crate::plan::membership::Membership;
 use crate::plan::rollout::RolloutState;
-use crate::plan::rollout::gates::{self, Blocker};
-use crate::plan::rollout::majority;
 use crate::plan::rollout::restart_requests;
 use crate::plan::step::{PlanBuilder, Step};
-use crate::plan::timing;
 
 /// Returns the change of the voters' storage classes, if one is requested and not complete.
 pub fn change<'a>(
@@ -63,14 +61,17 @@ pub fn plan(
              data. Set spec.replicas to 3 until the change is complete, or revert the change.";
         return builder.wait(Reason::StorageElsewhere, message);
     }
-    if let Some(pause) = gates::pause(context) {
-        return builder.wait(Reason::RolloutPaused, change.message(pause));
-    }
-    let server = movable_server(context, rollout, &change, may_act && is_idle);
-    let (left, next) = match server.and_then(|server| change.advance(server, &probe)) {
-        Ok(next) => (Duration::MAX, next),
-        Err(Blocker { left, detail }) => (left, Next::changing(Vec::new(), detail)),
-    };
+    let (gate, server) = (rollout.gate(context), change.next(leader(context)));
+    let next = gate.holds.check(change.disruption(server), server).and_then(|()| {
+        let server = server.ok_or_else(|| Blocker::new("waiting for all servers to come up"))?;
+        // Recreating a StatefulSet would drop its request for a restart. However, a server with one
+        // of its two volumes cannot start, and that restart waits for it.
+        let is_free = change.has_begun(server) && server.is_stopped()
+            || !context.servers.iter().any(|it| restart_requests::is_pending(context, it));
+        change.advance(&gate, (server, may_act && is_idle && is_free), &probe)
+    });
+    let left = next.as_ref().map_or_else(Blocker::left, |_| Duration::MAX);
+    let next = next.unwrap_or_else(|blocker| Next::blocked(&blocker));
     builder.steps.extend(next.steps);
     builder.wait_until(left, next.reason, change.message(&next.detail));
 }
@@ -114,10 +115,10 @@ pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuil
     if let Some((server, warning)) = on_deleted_volume(context)
         && !builder.steps.iter().any(|step| restarts(step, server))
     {
-        let reason = match gates::pause(context) {
-            Some(_) => Reason::RolloutPaused,
-            None if context.desired.classes.changing => Reason::StorageClassChanging,
-            None => Reason::ReplacingVolumes,
+        let reason = match context.holds().check(Disruption::BegunMove, Some(server)) {
+            Err(_) => Reason::RolloutPaused,
+            Ok(()) if context.desired.classes.changing => Reason::StorageClassChanging,
+            Ok(()) => Reason::ReplacingVolumes,
         };
         builder.wait(reason, format!("{warning}."));
     }
@@ -135,40 +136,4 @@ fn may_act(context: &PlanContext<'_>, rollout: &RolloutState) -> bool {
         && last_good.stored_name.as_ref().is_none_or(|name| {
             inventory.group.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
         })
-}
-
-/// Returns the server that moves next, if it may move now.
-fn movable_server<'a>(
-    context: &PlanContext<'_>,
-    rollout: &RolloutState,
-    change: &ClassChange<'a>,
-    is_idle: bool,
-) -> Result<&'a Server, Blocker> {
-    let Some(next) = change.next(leader(context)) else {
-        return Err(Blocker::new("waiting for all servers to come up"));
-    };
-    // A server that has restarted with one of its two volumes cannot start on any revision, and
-    // all other restarts wait for it.
-    let is_urgent = change.has_begun(next) && next.is_stopped();
-    if !rollout.phase.is_at_rest() && !is_urgent {
-        return Err(Blocker::new("waiting for the rollout"));
-    }
-    if *context.membership != Membership::InSync {
-        return Err(Blocker::new("waiting for the membership change"));
-    }
-    gates::check_restart(context, rollout, next)?;
-    let mut others = context.servers.iter().filter(|server| server.member != next.member);
-    if let Some(other) = others.find(|server| !timing::is_settled(context, server)) {
-        let (id, seconds) = (other.member.id, timing::settling_seconds(context.desired, other));
-        return Err(Blocker::new(format!("waiting until server {id} has been up for {seconds} s")));
-    }
-    // Recreating a StatefulSet would drop its request for a restart.
-    let is_requested = context.servers.iter().any(|it| restart_requests::is_pending(context, it));
-    if !is_idle || (is_requested && !is_urgent) {
-        return Err(Blocker::new("waiting for other changes"));
-    }
-    if change.needs_new_volumes(next) {
-        majority::check_deletion(context.view, rollout, context.all_servers(), &[next.member.id])?;
-    }
-    Ok(next)
 }

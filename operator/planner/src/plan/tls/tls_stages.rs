@@ -168,13 +168,12 @@ pub fn needs_certificates(desired: &Desired, inventory: &Inventory) -> bool {
         || StagesInUse::observe(desired, inventory, &[]).stages().any(|it| !it.is_plaintext())
 }
 
-/// Returns `desired` with an error if it mixes `spec.tls` with TLS keys in `spec.config`, at once
-/// or within one rollout. The operator does not know which stage such keys amount to, or which CA
-/// they trust.
-pub fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
+/// Returns an error if `desired` mixes `spec.tls` with TLS keys in `spec.config`, at once or within
+/// one rollout. The operator does not know which stage such keys amount to, or which CA they trust.
+pub fn problem(desired: &Desired, inventory: &Inventory) -> Option<SpecError> {
     let in_spec = desired.servers.config.keys().find(|key| is_reserved_key(key));
     let in_spec = in_spec.filter(|_| {
-        let in_use = StagesInUse::observe(&desired, inventory, &[]);
+        let in_use = StagesInUse::observe(desired, inventory, &[]);
         desired.tls.is_some() || in_use.stages().any(|stage| !stage.is_plaintext())
     });
     let in_spec = in_spec.map(|key| SpecError::Config {
@@ -185,7 +184,7 @@ pub fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
     let running = || {
         let pods = inventory.group.pods.iter().flatten();
         let pods = pods.filter_map(|(_, pod)| pod.revision.as_deref());
-        let templates = sets(&desired, &inventory.group).filter_map(|it| template_revision(it.1));
+        let templates = sets(desired, &inventory.group).filter_map(|it| template_revision(it.1));
         let mut revisions = pods.chain(templates).filter_map(|name| inventory.revision(name));
         let key = revisions.find_map(|revision| revision.manual_tls_key().map(str::to_owned))?;
         Some(SpecError::Tls(format!(
@@ -193,7 +192,5 @@ pub fn checked(mut desired: Desired, inventory: &Inventory) -> Desired {
              server has TLS keys from spec.config"
         )))
     };
-    let problem = in_spec.or_else(|| desired.tls.as_ref().and_then(|_| running()));
-    desired.problem = desired.problem.or(problem);
-    desired
+    in_spec.or_else(|| desired.tls.as_ref().and_then(|_| running()))
 }

@@ -6,6 +6,7 @@ use jiff::SignedDuration;
 use planner::backups::archive_status::BackupPart;
 use planner::backups::archiver::{Plan, Write, lost_pods, plan};
 use planner::backups::report::ArchiverReport;
+use planner::error::ObserveError;
 use serde_json::{Value, json};
 
 use super::fixture::{Ensemble, NOW, exited, pod, time};
@@ -198,7 +199,8 @@ fn pod_that_does_not_run_explains_itself() {
 fn silent_archiver_is_unavailable_after_its_start() {
     let ensemble = Ensemble::new(json!({}));
     let live = running(&ensemble);
-    let archiver = (&pod(&live, json!({ "running": {} })), &Err("timeout".into()));
+    let archiver =
+        (&pod(&live, json!({ "running": {} })), &Err(ObserveError::Request("timeout".into())));
     let later = time(NOW) + SignedDuration::from_mins(3);
     let part = planned(&ensemble, Some(&live)).status(&ensemble.cluster, Some(archiver), later);
     assert_eq!(reason(&part), "ArchiverUnavailable");
@@ -285,7 +287,7 @@ fn young_archiver_on_a_lost_node_is_not_starting() {
     pod["status"]["conditions"] = json!([
         { "type": "Ready", "status": "False" }, { "type": "ContainersReady", "status": "True" },
     ]);
-    let archiver = Some((&pod, &Err("timeout".into())));
+    let archiver = Some((&pod, &Err(ObserveError::Request("timeout".into()))));
     let part = planned(&ensemble, Some(&live)).status(&ensemble.cluster, archiver, time(NOW));
     assert_eq!(part.conditions[0].message, "Pod p is on node n, which does not respond.");
 }

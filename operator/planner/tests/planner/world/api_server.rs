@@ -10,7 +10,8 @@ use planner::objects::{Object, controller, is_owned_by_cluster};
 use planner::observed::inventory::parse::RESIZE_PENDING;
 use planner::observed::inventory::{Kind, ObjectKey, ObjectVersion};
 use planner::outcome::{Failure, FailureKind, Outcome};
-use planner::plan::step::{Leader, Reconfiguration, Restart, Step, TIE_BREAKER};
+use planner::plan::gate::Disruption;
+use planner::plan::step::{Leader, Reconfiguration, Restart, Step};
 use planner::stored::members_json::MemberTable;
 use serde_json::{Value, json};
 
@@ -163,7 +164,7 @@ impl World {
             Step::TransferLeadership(transfer) => {
                 self.connect(&transfer.leader)?;
                 self.authenticate(&transfer.leader)?;
-                if transfer.cause != TIE_BREAKER {
+                if transfer.permit.disruption() != Disruption::TieBreaker {
                     self.check_leader_transfer();
                 }
                 self.servers.transfer_leadership(self.now, transfer.version, transfer.next)

@@ -1,5 +1,6 @@
 //! A model of the restore Job, of its pod, and of `zab restore`.
 
+use planner::error::ObserveError;
 use planner::names;
 use planner::objects::Object;
 use planner::observed::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
@@ -183,7 +184,7 @@ impl World {
             archiver: self.restores.archiver.clone(),
         };
         inventory.restore = Some(match self.failing_reads.contains(&ApiRead::Objects) {
-            true => Err("the API server did not respond".into()),
+            true => Err(ObserveError::Request("the API server did not respond".into())),
             false => Ok(observed),
         });
     }

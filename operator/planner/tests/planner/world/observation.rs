@@ -149,7 +149,7 @@ impl World {
     /// Replaces the results of failing reads with errors.
     fn fail_reads(&self, inventory: &mut Inventory) {
         fn unknown<T, E: From<ObserveError>>(fact: &mut Result<T, E>) {
-            *fact = Err(ObserveError::from("the API server did not respond").into());
+            *fact = Err(ObserveError::Request("the API server did not respond".into()).into());
         }
         for read in &self.failing_reads {
             match read {
@@ -191,7 +191,7 @@ impl World {
             .map(
                 |report| if self.site.is_empty() { report } else { self.with_members(pod, report) },
             )
-            .ok_or_else(|| "no connection".into())
+            .ok_or_else(|| ObserveError::Request("no connection".into()))
     }
 
     pub(super) fn pod(&self, name: &str, pod: &WorldPod) -> (String, Pod) {

@@ -88,7 +88,7 @@ impl World {
             let endpoint = self.outside.get(&port.replace("2888", "2181").replace("3888", "2181"));
             let is_closed = self.has_closed_peer_ports && port.ends_with("888");
             let is_open = !is_closed && endpoint.is_some_and(|it| it.is_routed);
-            (port, is_open.then_some(()).ok_or_else(|| ObserveError::from("refused")))
+            (port, is_open.then_some(()).ok_or_else(|| ObserveError::Request("refused".into())))
         };
         if checkers.iter().any(|checker| self.ask(checker).is_ok()) {
             inventory.outside.probes = ports.into_iter().map(probe).collect();
@@ -103,10 +103,12 @@ impl World {
             false => it.is_routed,
         };
         let endpoint = self.outside.get(address).filter(is_reached).filter(|_| !self.is_cut_off);
-        let endpoint = endpoint.ok_or("no connection")?;
+        let endpoint = endpoint.ok_or_else(|| ObserveError::Request("no connection".into()))?;
         let trusted = self.pki.secrets.get("x-certificates").map(|it| digests(&it.authorities));
         match endpoint.issuer.as_ref().zip(trusted) {
-            Some((issuer, trusted)) if !trusted.contains(issuer) => Err("unknown CA".into()),
+            Some((issuer, trusted)) if !trusted.contains(issuer) => {
+                Err(ObserveError::Request("unknown CA".into()))
+            }
             _ => Ok(endpoint.report.clone()),
         }
     }

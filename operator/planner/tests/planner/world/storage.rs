@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use planner::crd::spec::WhenScaled;
 use planner::crd::status::StorageStatus;
+use planner::error::ObserveError;
 use planner::model::quorum::majority;
 use planner::names;
 use planner::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
@@ -30,7 +31,8 @@ impl World {
             return BTreeMap::new();
         }
         if self.failing_reads.contains(&ApiRead::Objects) {
-            return [(name, Err("the API server did not respond".into()))].into();
+            return [(name, Err(ObserveError::Request("the API server did not respond".into())))]
+                .into();
         }
         let probe = self.objects.get(&key(Kind::Job, &name)).map(|job| {
             let pod = &job["spec"]["template"]["spec"];

@@ -13,10 +13,9 @@
 //! If it also loses its volume, the acknowledged writes 91 to 100 are on one disk. Without server
 //! 2, only one voter of three is in sync, so the rule refuses both. It allows both for server 3.
 //!
-//! The planning modules ask here before they plan such a step, and add conditions of their own.
+//! The gate asks here before it allows such a step, and adds conditions of its own.
 //! `final_check` asks again for the finished plan, and has the list of exceptions.
 
-use super::RolloutState;
 use crate::model::quorum::{ServerId, majority};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
@@ -73,12 +72,12 @@ pub fn is_only_voter(view: &QuorumView, id: ServerId) -> bool {
 /// stable, and a voter counts only if it is up and keeps its own volumes.
 pub fn check_deletion<'a>(
     view: &QuorumView,
-    rollout: &RolloutState,
+    suspects_write_loss: bool,
     servers: impl Iterator<Item = &'a Server>,
     leaving: &[ServerId],
 ) -> Result<(), Shortfall> {
     let QuorumView::Healthy(leader_view) = view else { return Err(Shortfall::NoQuorum) };
-    if rollout.suspects_write_loss() {
+    if suspects_write_loss {
         return Err(Shortfall::WriteLoss);
     }
     let copies = servers.filter(|server| server.is_up() && !server.is_losing_volumes);

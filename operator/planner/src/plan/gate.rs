@@ -1,0 +1,312 @@
+//! Decides whether a server, or its leadership, may be taken away now.
+//!
+//! A module proposes a [`Disruption`], and [`Gate::permit`] applies the pause, the fence, the
+//! priority, the settling time and the majority. The steps that restart a server or transfer
+//! leadership need the resulting [`Permit`], which no other module can create.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::majority::{self, Shortfall};
+use crate::model::desired::Desired;
+use crate::model::ensemble::ZoneName;
+use crate::model::quorum::ServerId;
+use crate::model::reasons::Reason;
+use crate::observed::memory::Age;
+use crate::observed::quorum_view::QuorumView;
+use crate::observed::server::Server;
+
+/// How long a crash-looping server must stay ready to count as healthy. The kubelet resets its
+/// backoff after the same time.
+const CRASHED_READY_SECONDS: i64 = 600;
+
+/// What a restart or a transfer of leadership is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disruption {
+    /// A restart on another revision.
+    Revision,
+    /// `kubectl rollout restart`.
+    RolloutRestart,
+    /// A move to another storage class.
+    StorageClass,
+    /// The rest of such a move, after the first PVC of the server was deleted.
+    BegunMove,
+    /// A transfer to one of `spec.preferredLeaderZones`.
+    PreferredZone,
+    /// A restart with the new password.
+    Password,
+    /// A transfer that `spec.leaderTransfer` requests.
+    RequestedTransfer,
+    /// New volumes for a server whose own are lost, or on request.
+    Replacement,
+    /// A restart that fences a server, resyncs it, or tells it the current voters.
+    Directive,
+    /// The restart that ends a fence.
+    Unfence,
+    /// The restart of a server that is stuck on its revision while there is no quorum.
+    WithoutQuorum,
+    /// The restart of the survivor of a recovery.
+    Recovery,
+    /// A transfer away from a tie-breaker.
+    TieBreaker,
+    /// The deletion of a pod that belongs to no member, or that has never run.
+    Unneeded,
+}
+
+/// Shows that the gate has allowed a disruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Permit(Disruption);
+
+impl Permit {
+    /// Deleting such a pod takes nothing away, so it never waits.
+    pub const UNNEEDED_POD: Self = Self(Disruption::Unneeded);
+
+    /// Returns what the gate has allowed.
+    pub fn disruption(self) -> Disruption {
+        self.0
+    }
+}
+
+/// Why a disruption waits. It is displayed as a clause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Blocker {
+    /// The spec pauses restarts.
+    #[error("spec.rollout.paused is true")]
+    Paused,
+    /// A voter is fenced.
+    #[error("spec.maintenance.fenced is set")]
+    Fenced,
+    /// The ensemble cannot do without the server.
+    #[error("waiting because {0}")]
+    Majority(#[from] Shortfall),
+    /// A voter has only just come up, and may fail again.
+    #[error("waiting until all voters have been up for {seconds} s")]
+    Settling {
+        /// The voter that has been up for the shortest time.
+        server: ServerId,
+        /// The time for which it must be up.
+        seconds: i64,
+        /// The rest of that time.
+        left: Duration,
+    },
+    /// Any other cause.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Blocker {
+    /// Returns [`Self::Other`].
+    pub fn new(detail: impl Into<String>) -> Self {
+        Self::Other(detail.into())
+    }
+
+    /// Returns the shortest time for which this lasts, or `Duration::MAX` if that is unknown.
+    pub fn left(&self) -> Duration {
+        if let Self::Settling { left, .. } = self { *left } else { Duration::MAX }
+    }
+
+    /// Returns the reason of the wait, if the spec asks for that wait.
+    pub fn requested(&self) -> Option<Reason> {
+        matches!(self, Self::Paused | Self::Fenced).then_some(Reason::RolloutPaused)
+    }
+}
+
+/// What the spec holds back. A rollout asks before it changes a template, because Kubernetes may
+/// create a pod from that template at any time.
+#[derive(Clone, Copy)]
+pub struct Holds<'a> {
+    /// The desired state of the ensemble.
+    pub desired: &'a Desired,
+    /// The state of the quorum.
+    pub view: &'a QuorumView,
+    /// How long each server has been in its state.
+    pub ages: &'a BTreeMap<ServerId, Age>,
+    /// Whether a server of the same group, the voters or a pool, is fenced.
+    pub is_fenced: bool,
+}
+
+impl Holds<'_> {
+    /// Checks that the spec allows `disruption` now, for `server` or else for a healthy server.
+    ///
+    /// # Errors
+    /// Fails during a pause or a fence, unless the disruption is exempt.
+    pub fn check(&self, disruption: Disruption, server: Option<&Server>) -> Result<(), Blocker> {
+        use Disruption as D;
+        let (obeys_pause, obeys_fence) = match disruption {
+            D::Revision | D::RolloutRestart | D::StorageClass => (true, true),
+            D::BegunMove | D::Password => (true, true),
+            D::Replacement => (!server.is_some_and(Server::is_stopped), true),
+            D::PreferredZone | D::TieBreaker => (true, false),
+            D::RequestedTransfer | D::Directive | D::Unfence => (false, false),
+            D::WithoutQuorum | D::Recovery | D::Unneeded => (false, false),
+        };
+        if obeys_pause && self.desired.rollout.paused {
+            return Err(Blocker::Paused);
+        }
+        if obeys_fence && self.is_fenced {
+            return Err(Blocker::Fenced);
+        }
+        Ok(())
+    }
+
+    /// Returns the seconds until `server` has been in its state for `seconds`.
+    fn seconds_left(&self, server: &Server, seconds: i64) -> u64 {
+        let age = self.ages.get(&server.member.id).map_or(0, |age| age.stage.as_secs());
+        seconds.unsigned_abs().saturating_sub(age)
+    }
+}
+
+/// The state that the gate judges, for the voters or for one pool.
+pub struct Gate<'a> {
+    /// What the spec holds back.
+    pub holds: Holds<'a>,
+    /// The servers of the group.
+    pub servers: &'a [Server],
+    /// Whether those are observers, which count towards no majority.
+    pub is_pool: bool,
+    /// The voters of all sites.
+    pub voters: Vec<&'a Server>,
+    /// Whether a rollout is restarting the voters, or is paused or halted.
+    pub is_rolling: bool,
+    /// Whether the members differ from the spec.
+    pub is_scaling: bool,
+    /// Whether acknowledged writes may have been lost.
+    pub suspects_write_loss: bool,
+    /// The zones whose StatefulSet would create a pod from an outdated template.
+    pub outdated_zones: BTreeSet<&'a ZoneName>,
+}
+
+impl Gate<'_> {
+    /// Allows `disruption` for `server`, which for a transfer is the next leader.
+    ///
+    /// # Errors
+    /// Fails with the first rule that the disruption must wait for.
+    pub fn permit(&self, disruption: Disruption, server: &Server) -> Result<Permit, Blocker> {
+        use Disruption as D;
+        self.holds.check(disruption, Some(server))?;
+        self.check_priority(disruption, server)?;
+        let (view, id) = (self.holds.view, server.member.id);
+        match disruption {
+            D::PreferredZone | D::RequestedTransfer | D::TieBreaker => self.check_quorum()?,
+            D::Unfence | D::WithoutQuorum | D::Recovery | D::Unneeded => {
+                self.check_template(server)?;
+            }
+            D::Directive => {
+                self.check_quorum()?;
+                majority::check_stop(view, &[id])?;
+                self.check_template(server)?;
+            }
+            // A quorum that serves without a stopped server does not need it. The kubelet's report
+            // alone is no proof, because the server may have started since.
+            D::RolloutRestart
+                if server.is_stopped() && majority::check_restart(view, id).is_ok() =>
+            {
+                self.check_template(server)?;
+            }
+            // The new revision may be what brings the servers that are down back.
+            D::Revision if !server.is_up() => self.check_restart(server)?,
+            D::Revision | D::RolloutRestart | D::Password => self.check_only_one(server)?,
+            D::Replacement => {
+                self.check_deletion(&[id])?;
+                self.check_template(server)?;
+                if !server.is_stopped() {
+                    self.check_only_one(server)?;
+                }
+            }
+            D::StorageClass | D::BegunMove => {
+                self.check_only_one(server)?;
+                self.check_all_settled(server)?;
+            }
+        }
+        Ok(Permit(disruption))
+    }
+
+    /// Checks that a majority keeps every acknowledged write without the volumes of `leaving`.
+    ///
+    /// # Errors
+    /// Fails as [`majority::check_deletion`] does.
+    pub fn check_deletion(&self, leaving: &[ServerId]) -> Result<(), Shortfall> {
+        let voters = self.voters.iter().copied();
+        majority::check_deletion(self.holds.view, self.suspects_write_loss, voters, leaving)
+    }
+
+    /// A rollout and a membership change come before new volumes for a server that works.
+    fn check_priority(&self, disruption: Disruption, server: &Server) -> Result<(), Blocker> {
+        let (after_rollout, after_scaling) = match disruption {
+            Disruption::StorageClass => (true, true),
+            // With one of its two volumes the server cannot start, and the rollout waits for it.
+            Disruption::BegunMove => (!server.is_stopped(), true),
+            Disruption::Replacement => (server.is_up(), server.is_up()),
+            _ => (false, false),
+        };
+        if after_rollout && self.is_rolling {
+            return Err(Blocker::new("waiting for the rollout"));
+        }
+        if after_scaling && self.is_scaling {
+            return Err(Blocker::new("waiting for the membership change"));
+        }
+        Ok(())
+    }
+
+    /// Checks that `server` would be the only voter that is down, and that it may restart.
+    fn check_only_one(&self, server: &Server) -> Result<(), Blocker> {
+        match self.others(server).find(|it| it.has_vote && !it.is_up()) {
+            Some(it) => {
+                Err(Blocker::new(format!("waiting for server {} to come up", it.member.id)))
+            }
+            None if self.is_pool => Ok(()),
+            None => self.check_restart(server),
+        }
+    }
+
+    fn check_restart(&self, server: &Server) -> Result<(), Blocker> {
+        self.check_quorum()?;
+        majority::check_restart(self.holds.view, server.member.id)?;
+        self.check_template(server)?;
+        let seconds = self.holds.desired.rollout.min_ready_seconds;
+        let up = self.others(server).filter(|it| it.has_vote && it.is_up());
+        match up.map(|it| (self.holds.seconds_left(it, seconds), it.member.id)).max() {
+            Some((left @ 1.., server)) => {
+                Err(Blocker::Settling { server, seconds, left: Duration::from_secs(left) })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// New volumes take long to fill, so all other servers must be healthy, also those that crash.
+    fn check_all_settled(&self, server: &Server) -> Result<(), Blocker> {
+        for other in self.others(server) {
+            let (id, seconds) = (other.member.id, settling_seconds(self.holds.desired, other));
+            if !other.is_up() || self.holds.seconds_left(other, seconds) > 0 {
+                let detail = format!("waiting until server {id} has been up for {seconds} s");
+                return Err(Blocker::new(detail));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_quorum(&self) -> Result<(), Blocker> {
+        match self.holds.view {
+            QuorumView::Healthy(_) => Ok(()),
+            _ => Err(Blocker::new("waiting for the quorum to be confirmed")),
+        }
+    }
+
+    fn check_template(&self, server: &Server) -> Result<(), Blocker> {
+        let detail = "waiting for Kubernetes to observe the template of its StatefulSet";
+        match self.outdated_zones.contains(&server.member.zone) {
+            true => Err(Blocker::new(detail)),
+            false => Ok(()),
+        }
+    }
+
+    fn others(&self, server: &Server) -> impl Iterator<Item = &Server> {
+        self.servers.iter().filter(move |other| other.member != server.member)
+    }
+}
+
+/// Returns how many seconds the server must be ready before another server is restarted.
+pub fn settling_seconds(desired: &Desired, server: &Server) -> i64 {
+    let minimum = desired.rollout.min_ready_seconds;
+    if server.is_flapping() { minimum.max(CRASHED_READY_SECONDS) } else { minimum }
+}
