@@ -287,6 +287,11 @@ spec:
               selector:
                 description: Label selector of the observer pods, for autoscalers.
                 type: string
+              skipWindowNonce:
+                description: |-
+                  The last value of the ZabCluster's `spec.rollout.skipWindowNonce` whose change has finished
+                  in this pool.
+                type: string
               storage:
                 description: The storage classes in the spec, and whether the volumes are moving to them.
                 properties:

@@ -280,7 +280,9 @@ async fn record_failure(
     note: String,
 ) {
     // A changing status would repeat the event with each version of the resource.
-    let is_settled = |it: &ZabClusterStatus| it.plan.is_empty() && it.binding == status.binding;
+    let is_settled = |it: &ZabClusterStatus| {
+        (it.plan.is_empty() || it.next_window_time.is_some()) && it.binding == status.binding
+    };
     if window.is_open() && cluster.status.as_ref().is_some_and(is_settled) {
         let event = event(EventType::Warning, AccessEvent::ConnectionSecretFailed, note);
         recorder.record(&EventTarget::new(cluster, &()), &event).await;

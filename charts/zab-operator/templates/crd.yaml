@@ -44,6 +44,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
+    - description: Start of the maintenance window that a change waits for
+      jsonPath: .status.nextWindowTime
+      name: Waits-until
+      type: string
     - description: Epoch of the leader
       jsonPath: .status.membership.epoch
       name: Epoch
@@ -1416,6 +1420,44 @@ spec:
                     description: An arbitrary value. Changing it triggers a rolling restart.
                     maxLength: 128
                     type: string
+                  skipWindowNonce:
+                    description: >-
+                      An arbitrary value. Changing it lets the pending change start at once, outside
+                      the windows.
+                    maxLength: 128
+                    type: string
+                  windows:
+                    description: |-
+                      Maintenance windows. If there are any, the operator starts a planned restart, a transfer to
+                      a preferred zone or a change of the storage class only while one is open. Scaling, a new
+                      password and repairs never wait.
+                    items:
+                      description: A recurring time in which the operator may start planned disruptions.
+                      properties:
+                        durationMinutes:
+                          description: Minutes for which the window stays open.
+                          format: int32
+                          maximum: 44640.0
+                          minimum: 1.0
+                          type: integer
+                        schedule:
+                          description: |-
+                            When the window opens. A cron expression with five fields, as in a CronJob: minute, hour,
+                            day of month, month and day of week.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        timeZone:
+                          description: IANA name of the schedule's time zone, such as `Europe/Berlin`. Defaults to UTC.
+                          maxLength: 64
+                          minLength: 1
+                          type: string
+                      required:
+                      - durationMinutes
+                      - schedule
+                      type: object
+                    maxItems: 16
+                    type: array
                 type: object
               services:
                 default:
@@ -2381,6 +2423,10 @@ spec:
                 - leader
                 - leaderId
                 type: object
+              nextWindowTime:
+                description: Start of the next maintenance window. Set only while a change waits for it.
+                format: date-time
+                type: string
               observedGeneration:
                 default: -1
                 description: |-
@@ -2543,6 +2589,9 @@ spec:
                     - id
                     - since
                     type: object
+                  skipWindowNonce:
+                    description: The last value of `spec.rollout.skipWindowNonce` whose change has finished.
+                    type: string
                   startedEpoch:
                     description: Epoch in which the rollout began.
                     format: int64
@@ -3107,6 +3156,11 @@ spec:
                 type: integer
               selector:
                 description: Label selector of the observer pods, for autoscalers.
+                type: string
+              skipWindowNonce:
+                description: |-
+                  The last value of the ZabCluster's `spec.rollout.skipWindowNonce` whose change has finished
+                  in this pool.
                 type: string
               storage:
                 description: The storage classes in the spec, and whether the volumes are moving to them.

@@ -54,7 +54,13 @@ pub(crate) enum Command {
     /// Show an ensemble's members, zones, lag, conditions and plan
     Status(Target),
     /// Restart the servers one at a time, the leader last
-    Restart(Disruptive),
+    Restart {
+        /// Do not wait for a maintenance window. A change that already waits is applied too
+        #[arg(long)]
+        now: bool,
+        #[command(flatten)]
+        common: Disruptive,
+    },
     /// Make another voter the leader
     TransferLeader {
         /// The new leader [default: a follower that is in sync]
@@ -141,8 +147,8 @@ pub(crate) async fn run(command: Command, options: &Options, console: &Console) 
     let nonce = Timestamp::now().to_string();
     match command {
         Command::Status(target) => show_status(api, &find(&target).await?, console).await,
-        Command::Restart(Disruptive { target, confirmation, waiting }) => {
-            let plan = |ensemble: &Ensemble| change::restart(ensemble, &nonce);
+        Command::Restart { now, common: Disruptive { target, confirmation, waiting } } => {
+            let plan = |ensemble: &Ensemble| change::restart(ensemble, &nonce, now);
             apply(find(&target).await?, &plan, confirmation.yes, waiting).await
         }
         Command::TransferLeader { to, common: Disruptive { target, confirmation, waiting } } => {

@@ -6,7 +6,6 @@
 pub mod reasons;
 pub mod report;
 
-mod cron;
 mod pod_state;
 pub mod source;
 

@@ -5,7 +5,7 @@ mod event;
 mod from_backup;
 mod standby;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::crd::ZabClusterStatus;
 use crate::crd::spec::ZabClusterSpec;
@@ -236,6 +236,11 @@ fn rollout(before: &ZabClusterStatus, after: &ZabClusterStatus) -> Option<Event>
             EventReason::RolloutStarted,
             "Roll",
             format!("Started a rolling restart to revision {target}."),
+        )),
+        RolloutPhase::Paused if let Some(Time(time)) = after.next_window_time => Some(normal(
+            EventReason::RolloutPaused,
+            "Roll",
+            format!("The rollout of revision {target} waits for the maintenance window at {time}."),
         )),
         RolloutPhase::Paused => Some(normal(
             EventReason::RolloutPaused,

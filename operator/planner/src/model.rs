@@ -1,5 +1,6 @@
 //! The desired state of an ensemble, and the terms in which plans and statuses describe it.
 
+pub(crate) mod cron;
 pub mod drift;
 pub mod ownership;
 pub mod quorum;

@@ -109,6 +109,7 @@ pub fn plan(voters: &Report, inventory: &Inventory) -> Plan {
             state.wait(*reason, format!("In ZabCluster {name}, {message}"));
         }
     }
+    pools.iter_mut().for_each(|state| state.end_skip(voters));
     if let Some(bug) = final_check::enforce(voters, inventory, &mut builder.steps) {
         for state in &mut pools {
             state.steps.retain(|step| builder.steps.contains(step));
@@ -134,6 +135,7 @@ fn pool_states(
         let recorded = status::recorded_status(resource);
         PoolState {
             may_have_probe: volume_probe::may_exist(&observed.group, &pool.uid),
+            skip_window_nonce: recorded.skip_window_nonce.clone(),
             pool,
             recorded,
             servers,

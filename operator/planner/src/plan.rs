@@ -9,6 +9,8 @@ pub mod format;
 pub mod majority;
 pub mod wait;
 
+pub mod window;
+
 pub mod gate;
 
 pub mod step;
@@ -149,7 +151,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 /// Returns the plan before its final check.
 fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
     let mut desired = auto_zones::resolved(desired, inventory);
-    add_problems(&mut desired, inventory);
+    add_problems(&mut desired, inventory, clock.now);
     desired.classes = existing_volumes::class_change(&desired, inventory);
     let mut builder = PlanBuilder::default();
     let Some(state) = plan_bootstrap(&desired, inventory, &mut builder) else {
@@ -197,6 +199,7 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
         ages: &past.ages,
         leader_refusal: memory.leader_refusal,
         is_job_refused: memory.is_job_refused,
+        closed: window::closed(&desired.rollout, clock.now),
         now: clock.now,
     };
     let rollout = rollout::assess(&context);
@@ -207,6 +210,7 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
         steps: builder.steps,
         report: Report {
             desired: desired.clone(),
+            closed: context.closed,
             formed: state.formed,
             standby: state.standby,
             ensemble: Some(state.ensemble),
@@ -226,9 +230,10 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
     }
 }
 
-/// Adds the problem and the warnings that only the pod template or the inventory shows.
-fn add_problems(desired: &mut Desired, inventory: &Inventory) {
+/// Adds the problem and the warnings that reading the spec does not show.
+fn add_problems(desired: &mut Desired, inventory: &Inventory, now: Timestamp) {
     desired.problem = (desired.problem.clone())
+        .or_else(|| window::problem(&desired.rollout, now))
         .or_else(|| pods::problem(desired))
         .or_else(|| tls_stages::problem(desired, inventory))
         .or_else(|| site::problem(desired, inventory));
@@ -335,6 +340,7 @@ fn next_steps(
             // of its steps.
             builder.steps.extend(password::repair(context));
             let is_idle = change_servers(context, rollout, provisioned, builder);
+            restarting::report_window(context, rollout, builder);
             let before = builder.steps.len();
             lost_volumes::plan(context, rollout, is_idle, builder);
             let is_idle = is_idle && builder.steps.len() == before;
@@ -467,7 +473,7 @@ fn requeue_delay(context: &PlanContext<'_>, builder: &PlanBuilder) -> Duration {
         return promotion::POLL;
     }
     // No watch reports a voter of another site that goes down.
-    let is_healthy = builder.waits.is_empty()
+    let is_healthy = builder.waits.iter().all(|wait| wait.reason == Reason::WaitingForWindow)
         && !desired.sites.are_set()
         && builder.steps.is_empty()
         && matches!(view, QuorumView::Healthy(_))
@@ -517,6 +523,7 @@ fn plan_without_ensemble(
             tls: TlsState::default(),
             volumes: volumes::Resize::Unknown,
             ages: BTreeMap::new(),
+            closed: window::closed(&desired.rollout, clock.now),
             waits: builder.waits,
         },
         requeue_after: REQUEUE_ACTIVE,

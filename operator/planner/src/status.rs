@@ -77,6 +77,8 @@ pub fn status(
         outside_addresses: recorded.outside_addresses.clone(),
         members: recorded.members.clone(),
         rollout: recorded.rollout.clone(),
+        next_window_time: (report.wait(&[Reason::WaitingForWindow]))
+            .and_then(|_| report.closed?.until.map(Time)),
         tls: tls::status(report, inventory),
         restore: from_backup::status(report, inventory),
         backup: None,

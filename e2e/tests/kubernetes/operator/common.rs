@@ -46,6 +46,13 @@ pub(crate) fn in_zones(replicas: u8) -> Value {
     spec(replicas, json!({ "zones": [zone("a"), zone("b"), zone("c")] }))
 }
 
+/// Returns a daily maintenance window of an hour that opens in at most `minutes`.
+pub(crate) fn window_in(minutes: u32) -> Result<Value> {
+    let start = format!("--date={minutes} minutes");
+    let schedule = e2e::commands::run(TIMEOUT, "date", &["--utc", &start, "+%M %H * * *"])?;
+    Ok(json!([{ "schedule": schedule.trim(), "durationMinutes": 60 }]))
+}
+
 /// Returns the leader's epoch, which increases with every election.
 fn epoch(kubectl: &Kubectl) -> Result<i64> {
     let zab = kubectl.get(&["zab", NAME])?;

@@ -12,7 +12,7 @@ use e2e::wait::wait_for;
 use serde_json::{Value, json};
 
 use crate::certificates::Scenario;
-use crate::common::{NAME, entry, spec, with_operator};
+use crate::common::{NAME, entry, spec, wait_for_status, window_in, with_operator};
 
 /// A CA in the Secret `ca` and its issuer `internal`.
 const ISSUER: &str = "
@@ -130,10 +130,17 @@ fn flux_waits_for_a_rollout_finds_no_drift_and_fails_when_the_ensemble_stalls() 
         ensure!(changes.matches(" unchanged").count() == 2, "{changes}");
 
         let old: Vec<_> = pods(kubectl)?.into_iter().map(|pod| pod.uid).collect();
+        let restarted =
+            || anyhow::Ok(pods(kubectl)?.iter().filter(|pod| !old.contains(&pod.uid)).count());
         values["spec"]["rollout"]["restartNonce"] = json!("1");
+        values["spec"]["rollout"]["windows"] = window_in(600)?;
         sync(kubectl, &render(&values)?)?;
-        let restarted = pods(kubectl)?.iter().filter(|pod| !old.contains(&pod.uid)).count();
-        ensure!(restarted == 3, "Flux waited for only {restarted} servers");
+        wait_for_status(kubectl, "WaitingForWindow")?;
+        ensure!(restarted()? == 0, "a server restarted outside the window");
+
+        values["spec"]["rollout"]["skipWindowNonce"] = json!("1");
+        sync(kubectl, &render(&values)?)?;
+        ensure!(restarted()? == 3, "Flux waited for only {} servers", restarted()?);
 
         // A server with this port and no certificate cannot start.
         values["spec"]["config"] = json!({ "secureClientPort": 2281 });

@@ -46,3 +46,4 @@ mod spread;
 mod stalled;
 mod storage;
 mod superuser;
+mod windows;

@@ -78,6 +78,7 @@ pub(super) async fn run(
     }
     match outcome {
         Outcome::Reached(result) => show(&ensemble, true, result),
+        Outcome::Scheduled(result) => show(&ensemble, false, result),
         Outcome::Failed(cause) => {
             Err(Code::Failed.error(format!("{}. {request}", cause.trim_end_matches('.'))))
         }

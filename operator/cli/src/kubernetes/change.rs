@@ -66,6 +66,8 @@ pub(super) enum Goal {
 pub(super) enum Outcome {
     Pending,
     Reached(String),
+    /// The change waits for a maintenance window, which may be days away.
+    Scheduled(String),
     Failed(String),
 }
 
@@ -101,7 +103,7 @@ fn contains(stored: &Value, patch: &Value) -> bool {
     }
 }
 
-pub(super) fn restart(ensemble: &Ensemble, nonce: &str) -> Result<Change> {
+pub(super) fn restart(ensemble: &Ensemble, nonce: &str, is_urgent: bool) -> Result<Change> {
     ensure_running(ensemble)?;
     ensure_unfenced(ensemble)?;
     if ensemble.spec.rollout.paused {
@@ -113,11 +115,17 @@ pub(super) fn restart(ensemble: &Ensemble, nonce: &str) -> Result<Change> {
         _ => "They restart one at a time, and clients reconnect.",
     };
     let previous = ensemble.status.rollout.as_ref().map(|rollout| rollout.target.clone());
-    Ok(Change::new(
-        Some(format!("Restart the servers of {ensemble}? {effect}")),
-        json!({ "rollout": { "restartNonce": nonce } }),
-        Goal::Restarted { previous },
-    ))
+    let mut spec = json!({ "rollout": { "restartNonce": nonce } });
+    let when = match (ensemble.spec.rollout.windows.is_empty(), is_urgent) {
+        (true, _) => "",
+        (false, false) => " in a maintenance window",
+        (false, true) => {
+            spec["rollout"]["skipWindowNonce"] = json!(nonce);
+            " now, together with any change that waits for a maintenance window"
+        }
+    };
+    let question = format!("Restart the servers of {ensemble}{when}? {effect}");
+    Ok(Change::new(Some(question), spec, Goal::Restarted { previous }))
 }
 
 pub(super) fn transfer_leader(ensemble: &Ensemble, to: Option<&str>) -> Result<Change> {
@@ -265,7 +273,14 @@ impl Goal {
         match (self.reached(ensemble), self.failure(ensemble)) {
             (Some(result), _) => Outcome::Reached(result),
             (None, Some(cause)) => Outcome::Failed(cause),
-            (None, None) => Outcome::Pending,
+            (None, None) => match (self, &ensemble.status.next_window_time) {
+                (Self::Restarted { .. }, Some(time)) => Outcome::Scheduled(format!(
+                    "The restart waits for the maintenance window at {}. To restart at once, add \
+                     --now.",
+                    time.0
+                )),
+                _ => Outcome::Pending,
+            },
         }
     }
 

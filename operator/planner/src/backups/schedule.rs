@@ -13,11 +13,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
 use serde_json::{Value, json};
 
-use super::cron::Cron;
 use super::reasons::{BackupReason, Finding, is_own};
 use super::workloads::owner_references;
 use crate::crd::backup::BackupPhase;
 use crate::crd::{ZabBackup, ZabBackupSchedule, ZabBackupScheduleStatus};
+use crate::model::cron::Cron;
 
 /// The label with the name of the schedule, on the backups that it creates.
 pub const SCHEDULE_LABEL: &str = "zab.dev/schedule";
@@ -60,11 +60,11 @@ pub fn plan<'a>(
         Reverse((sequence(it), created, &it.metadata.name))
     });
     let mut status = recorded(schedule);
-    let cron = Cron::parse(&spec.schedule, spec.time_zone.as_deref()).and_then(|cron| {
-        let never = || format!("spec.schedule {:?} matches no day.", spec.schedule);
-        let next = cron.next(now).map(|next| (cron, next));
-        next.ok_or_else(|| Finding::new(BackupReason::InvalidSchedule, never()))
+    let cron = Cron::parse("spec", &spec.schedule, spec.time_zone.as_deref()).and_then(|cron| {
+        let never = || format!("spec.schedule {:?} matches no day", spec.schedule);
+        cron.next(now).map(|next| (cron, next)).ok_or_else(never)
     });
+    let cron = cron.map_err(|error| Finding::new(BackupReason::InvalidSchedule, error + "."));
     let mut create = None;
     let active = cron.as_ref().ok().filter(|_| !spec.suspend);
     status.next_schedule_time = active.map(|(_, next)| Time(*next));

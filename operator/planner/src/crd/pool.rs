@@ -149,6 +149,10 @@ pub struct ZabObserverPoolStatus {
     /// All current waits and failed steps, for programs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits: Vec<WaitStatus>,
+    /// The last value of the ZabCluster's `spec.rollout.skipWindowNonce` whose change has finished
+    /// in this pool.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub skip_window_nonce: String,
     /// When a waiting pool last made progress. The deadlines of the Stalled condition count from
     /// this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -55,7 +55,7 @@ pub use metadata::CommonMetadata;
 pub use network_policy::NetworkPolicySettings;
 pub use pods::{Pods, Resources};
 pub use recovery::Recovery;
-pub use rollout::Rollout;
+pub use rollout::{Rollout, Window};
 pub use services::{
     ClientService, Exposure, ExternalTrafficPolicy, HostNames, ServerServices, ServiceType,
     Services, TrafficDistribution,
@@ -123,6 +123,12 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason",
         description = "Reason of the Ready condition"
+    ),
+    printcolumn(
+        name = "Waits-until",
+        type_ = "string",
+        json_path = ".status.nextWindowTime",
+        description = "Start of the maintenance window that a change waits for"
     ),
     printcolumn(
         name = "Epoch",

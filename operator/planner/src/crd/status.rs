@@ -93,6 +93,9 @@ pub struct ZabClusterStatus {
     /// The current or most recent rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutStatus>,
+    /// Start of the next maintenance window. Set only while a change waits for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_window_time: Option<Time>,
     /// TLS as it is in effect. Unset if neither the spec nor any server uses TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
@@ -386,6 +389,9 @@ pub struct RolloutStatus {
     /// The server whose pod the operator has removed and that has no new pod yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarting: Option<Restarting>,
+    /// The last value of `spec.rollout.skipWindowNonce` whose change has finished.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub skip_window_nonce: String,
 }
 
 /// The position of a transaction: its zxid, split into epoch and counter.
@@ -435,7 +441,7 @@ pub enum RolloutPhase {
     Complete,
     /// Servers are being restarted.
     Rolling,
-    /// The spec has paused restarts.
+    /// The spec has paused restarts, or they wait for a maintenance window.
     Paused,
     /// Restarts are suspended until the cause of the halt is resolved or the spec changes.
     Halted,

@@ -61,7 +61,8 @@ impl Reason {
             | Self::ReplacingVolumes
             | Self::RolloutPaused
             | Self::Standby
-            | Self::Stopped => Requested,
+            | Self::Stopped
+            | Self::WaitingForWindow => Requested,
 
             Self::CertificateInvalid
             | Self::CommittedWentBack

@@ -304,6 +304,8 @@ string_enum! {
         VolumesUnknown,
         /// This site waits for the servers or the operator of another site.
         WaitingForSite,
+        /// A planned change waits for a maintenance window.
+        WaitingForWindow,
         /// A zone has too many voters.
         ZoneTooBig,
     }

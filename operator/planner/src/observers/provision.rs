@@ -10,7 +10,7 @@ use crate::objects::{self, Object, config_map, disruption_budget, pods, service,
 use crate::observed::inventory::{Inventory, Kind, ObjectKey};
 use crate::observed::server::{Server, not_up_message};
 use crate::plan::format::counted;
-use crate::plan::gate::Disruption;
+use crate::plan::gate::{Blocker, Disruption};
 use crate::plan::provision::correct_drift;
 use crate::plan::step::{PlanBuilder, Step};
 use crate::plan::storage::volumes;
@@ -79,6 +79,9 @@ pub fn plan(
             (None, Some(change)) => builder.steps.extend(change.create(object)),
             (Some(live), _) => builder.steps.extend(correct_drift(object, live)),
         }
+    }
+    if builder.steps.is_empty() {
+        builder.steps.extend(restarts::repairs(voters, observed, state));
     }
     let is_idle = builder.steps.is_empty();
     plan_volumes(voters, observed, state, builder);
@@ -209,7 +212,8 @@ fn delete_pod(server: &Server, cause: &str) -> Option<Step> {
 }
 
 /// Returns the zone to update to `revision` now, or `None` until the previous zone is done. Zones
-/// with observers down, perhaps on a dead node, come last.
+/// with observers down, perhaps on a dead node, come last. Outside the maintenance windows, only a
+/// zone with an observer that needs a repair is updated.
 ///
 /// `is_same` returns whether a zone's StatefulSet already creates equivalent pods, or `None` if the
 /// zone has no StatefulSet.
@@ -222,7 +226,12 @@ fn next_zone<'a>(
     let is_new = |zone: &ZoneName| is_same(zone).unwrap_or(true);
     let is_done = |server: &Server| server.runs(revision.name()) && server.is_up();
     let mut in_new = state.servers.iter().filter(|server| is_new(&server.member.zone));
-    voters.pool_gate(&state.servers).holds.check(Disruption::Revision, None).ok()?;
+    let holds = state.holds(voters);
+    if holds.check(Disruption::Revision, None).is_err() {
+        let is_repair = |it: &&Server| holds.check(Disruption::Revision, Some(it)).is_ok();
+        let mut zones = state.servers.iter().filter(is_repair).map(|server| &server.member.zone);
+        return zones.find(|zone| !is_new(zone));
+    }
     if in_new.any(|server| !is_done(server)) {
         return None;
     }
@@ -279,18 +288,26 @@ fn report_progress(
     state: &mut PoolState,
 ) {
     report_blocked_observers(voters, state);
-    let holds = voters.pool_gate(&[]).holds;
+    let holds = state.holds(voters);
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let down: Vec<String> = staying().filter_map(Server::problem).collect();
     let (all, new) = (staying().count(), staying().filter(|it| it.runs(revision.name())).count());
-    let is_stale = staying().any(|server| server.runs_other_than(revision.name()));
     let outdated = staying().filter(|it| restarts::is_outdated(observed, state, it)).count();
+    let stale = staying().filter(|it| it.runs_other_than(revision.name())).count();
     let leaving_count = state.servers.len() - all;
     if !down.is_empty() {
         let message = not_up_message(&down);
         state.wait(Reason::MembersDown, message);
     }
-    if is_stale {
+    if let (Err(Blocker::Window(closed)), pending @ 1..) =
+        (holds.check(Disruption::Revision, None), stale.max(outdated))
+    {
+        let pending = counted(pending, "observer");
+        state.wait(
+            Reason::WaitingForWindow,
+            format!("A restart is pending for {pending}, but {closed}."),
+        );
+    } else if stale > 0 {
         let message = format!(
             "{new} of {all} observers run the same revision as the voters. Restarting the others, \
              one zone at a time."

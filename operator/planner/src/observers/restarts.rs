@@ -15,6 +15,7 @@ use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
 use crate::plan::Report;
 use crate::plan::gate::Disruption;
+use crate::plan::step::Step;
 use crate::plan::timing;
 
 /// Returns the strategy for the StatefulSet of `zone`, whose template gets `revision`.
@@ -29,10 +30,33 @@ pub(super) fn updates(
     let in_zone = state.servers.iter().filter(|server| server.member.zone == *zone);
     let mut pods = in_zone.filter_map(|it| observed.group.pods.as_ref().ok()?.get(&it.member.pod));
     let has_new_revision = pods.any(|pod| pod.revision.as_deref() != Some(revision.name()));
-    match has_new_revision || zone_in_turn(voters, observed, state) == Some(zone) {
-        true => Updates::Rolling,
-        false => Updates::OnDelete,
+    let holds = state.holds(voters);
+    // A pause lets a zone finish, but does not continue one that the end of a window has stopped.
+    let is_stopped = holds.check(Disruption::Revision, None).is_err()
+        && set(observed, state, zone).map(Updates::of) == Some(Updates::OnDelete);
+    match has_new_revision && !is_stopped || zone_in_turn(voters, observed, state) == Some(zone) {
+        true if holds.closed.is_none() => Updates::Rolling,
+        _ => Updates::OnDelete,
     }
+}
+
+/// Returns the restarts of outdated observers that are down, while Kubernetes may restart none.
+pub(super) fn repairs(voters: &Report, observed: &Inventory, state: &PoolState) -> Vec<Step> {
+    let gate = state.gate(voters);
+    let outdated = state
+        .servers
+        .iter()
+        .filter(|server| gate.holds.closed.is_some() && is_outdated(observed, state, server));
+    let restart = |server: &Server| {
+        let permit = gate.permit(Disruption::Revision, server).ok()?;
+        Some(Step::restart_pod(
+            permit,
+            &server.member,
+            server.live_pod()?,
+            "it is down and outdated",
+        ))
+    };
+    outdated.filter_map(restart).collect()
 }
 
 /// Whether the server's pod was created from an earlier template of its StatefulSet.
@@ -50,7 +74,7 @@ fn zone_in_turn<'a>(
     observed: &Inventory,
     state: &'a PoolState,
 ) -> Option<&'a ZoneName> {
-    voters.pool_gate(&state.servers).holds.check(Disruption::RolloutRestart, None).ok()?;
+    state.holds(voters).check(Disruption::RolloutRestart, None).ok()?;
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let outdated = || staying().filter(|server| is_outdated(observed, state, server));
     let has_begun = |server: &&Server| {

@@ -16,12 +16,12 @@ use crate::status::Finding;
 /// Returns what the pool waits for, unless the spec requests the wait. A failed step counts from
 /// its second failure.
 pub(super) fn cause(state: &PoolState, failed: &[&Failure]) -> Option<Wait> {
-    if state.waits.iter().any(|wait| wait.reason.rule() == Rule::Requested) {
+    if state.problems().any(|wait| wait.reason.rule() == Rule::Requested) {
         return None;
     }
     let repeated = failed.iter().map(|it| it.to_wait()).find(|it| it.is_in(&state.recorded.waits));
     let failure = repeated.map(|wait| Wait { reason: Reason::StepFailed, ..wait });
-    failure.or_else(|| state.waits.first().cloned())
+    failure.or_else(|| state.problems().next().cloned())
 }
 
 /// Returns `status.lastProgressTime` for a waiting pool of which `up` observers are up. A spec
@@ -29,7 +29,7 @@ pub(super) fn cause(state: &PoolState, failed: &[&Failure]) -> Option<Wait> {
 pub(super) fn last_progress(state: &PoolState, up: i32, now: Timestamp) -> Time {
     let recorded = &state.recorded;
     let unproven = Reason::StorageClassUnproven;
-    let is_probe_new = state.waits.first().is_some_and(|wait| wait.reason == unproven)
+    let is_probe_new = state.problems().next().is_some_and(|wait| wait.reason == unproven)
         && recorded.conditions.iter().all(|it| it.reason != unproven.as_str())
         && recorded.waits.iter().all(|it| it.reason != Reason::StepFailed.as_str());
     let has_progressed = recorded.observed_generation != Some(state.pool.generation)

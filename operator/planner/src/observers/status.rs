@@ -42,7 +42,7 @@ pub fn status(
     let warnings = state.warnings.iter().map(|warning| format!("warning: {warning}."));
     let ready =
         |status, reason, message| Finding::new(ConditionType::Ready, status, reason, message);
-    let finding = match (failed.iter().find(|it| it.kind.is_error()), state.waits.first()) {
+    let finding = match (failed.iter().find(|it| it.kind.is_error()), state.problems().next()) {
         (Some(failure), _) => {
             ready(ConditionStatus::False, Reason::StepFailed, failure.to_string())
         }
@@ -52,7 +52,10 @@ pub fn status(
                 0 => "The pool is scaled to zero.".to_owned(),
                 up => format!("All observers are up ({up} of {up})."),
             };
-            ready(ConditionStatus::True, Reason::Ready, message)
+            match state.waits.first() {
+                Some(it) => ready(ConditionStatus::True, it.reason, message + " " + &it.message),
+                None => ready(ConditionStatus::True, Reason::Ready, message),
+            }
         }
     };
     let waiting = cause(state, &failed).map(|it| (it, last_progress(state, count(up), now)));
@@ -66,6 +69,7 @@ pub fn status(
         storage: volume_probe::recorded_classes(pool.classes.clone(), state.may_have_probe),
         plan: lines.chain(waits).chain(warnings).take(PLAN_LINES_MAX).collect(),
         waits: wait::to_status(&all, &state.recorded.waits, now),
+        skip_window_nonce: state.skip_window_nonce.clone(),
         last_progress_time: waiting.map(|(_, since)| since),
         conditions: merge(&state.recorded.conditions, vec![finding, stalled], pool.generation, now),
     }

@@ -57,7 +57,7 @@ pub(super) fn plan(
     }
     // The status must have the change first. A revert would otherwise not look like an edit.
     let may_act = is_idle && state.recorded.storage.as_ref() == Some(&state.pool.classes);
-    let (gate, server) = (voters.pool_gate(&state.servers), change.next(None));
+    let (gate, server) = (state.gate(voters), change.next(None));
     let hold = gate.holds.check(change.disruption(server), server);
     // A recreated StatefulSet gets the newest revision, which would continue a rollout that waits.
     let is_rolling = state.servers.iter().any(|server| server.runs_other_than(revision.name()));
@@ -94,7 +94,7 @@ pub(super) fn plan_lost(
     let group =
         Group { desired, storage, inventory, servers, ages, unproven: None, pool, is_job_refused };
     let mut own = PlanBuilder::default();
-    group.plan(&voters.pool_gate(servers), is_idle, &mut own);
+    group.plan(&state.gate(voters), is_idle, &mut own);
     let is_idle = is_idle && own.steps.is_empty();
     new_claims::create(servers, storage, observed, builder);
     state.waits.append(&mut own.waits);
@@ -121,7 +121,7 @@ fn movable_server<'a>(
     if voters.desired.classes.changing || voters.wait(&uncertain).is_some() {
         return Err(Blocker::new("waiting until the voters have their storage class"));
     }
-    voters.pool_gate(&state.servers).check_deletion(&[])?;
+    state.gate(voters).check_deletion(&[])?;
     let Some(next) = change.next(None) else {
         return Err(Blocker::new("waiting for all observers to come up"));
     };

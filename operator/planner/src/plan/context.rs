@@ -10,6 +10,7 @@ use super::membership::Membership;
 use super::revisions::LastGood;
 use super::step::Leader;
 use super::tls::TlsState;
+use super::window::{self, Closed};
 use crate::crd::status::{Position, RolloutStatus};
 use crate::model::desired::Desired;
 use crate::model::ensemble::Ensemble;
@@ -65,6 +66,8 @@ pub struct PlanContext<'a> {
     pub leader_refusal: LeaderRefusal,
     /// Whether the API server refused to create a Job in the last reconcile.
     pub is_job_refused: bool,
+    /// Whether the maintenance windows are closed.
+    pub closed: Option<Closed>,
     /// The wall-clock time.
     pub now: Timestamp,
 }
@@ -147,7 +150,9 @@ impl<'a> PlanContext<'a> {
     /// Returns what the spec holds back from the voters.
     pub fn holds(&self) -> Holds<'a> {
         let Self { desired, view, ages, .. } = *self;
-        Holds { desired, view, ages, is_fenced: self.fenced().is_some() }
+        let recorded = self.inventory.recorded.rollout.as_ref().map(|it| &*it.skip_window_nonce);
+        let closed = self.closed.filter(|_| !window::is_skipped(&desired.rollout, recorded));
+        Holds { desired, view, ages, is_fenced: self.fenced().is_some(), closed }
     }
 
     /// Returns the standby, unless a promotion has given the ensemble its own voters.

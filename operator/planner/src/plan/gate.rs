@@ -1,13 +1,14 @@
 //! Decides whether a server, or its leadership, may be taken away now.
 //!
 //! A module proposes a [`Disruption`], and [`Gate::permit`] applies the pause, the fence, the
-//! priority, the settling time and the majority. The steps that restart a server or transfer
-//! leadership need the resulting [`Permit`], which no other module can create.
+//! maintenance windows, the priority, the settling time and the majority. The steps that restart a
+//! server or transfer leadership need the resulting [`Permit`], which no other module can create.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::majority::{self, Shortfall};
+use super::window::{self, Closed};
 use crate::model::desired::Desired;
 use crate::model::ensemble::ZoneName;
 use crate::model::quorum::ServerId;
@@ -23,14 +24,12 @@ const CRASHED_READY_SECONDS: i64 = 600;
 /// What a restart or a transfer of leadership is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disruption {
-    /// A restart on another revision.
+    /// A restart on a new revision.
     Revision,
     /// `kubectl rollout restart`.
     RolloutRestart,
     /// A move to another storage class.
     StorageClass,
-    /// The rest of such a move, after the first PVC of the server was deleted.
-    BegunMove,
     /// A transfer to one of `spec.preferredLeaderZones`.
     PreferredZone,
     /// A restart with the new password.
@@ -43,6 +42,10 @@ pub enum Disruption {
     Directive,
     /// The restart that ends a fence.
     Unfence,
+    /// The rest of a move to another storage class, after a PVC of the server was deleted.
+    BegunMove,
+    /// A restart that brings a server back to the last good revision.
+    Revert,
     /// The restart of a server that is stuck on its revision while there is no quorum.
     WithoutQuorum,
     /// The restart of the survivor of a recovery.
@@ -51,6 +54,31 @@ pub enum Disruption {
     TieBreaker,
     /// The deletion of a pod that belongs to no member, or that has never run.
     Unneeded,
+}
+
+/// Why a disruption happens, which decides whether it waits for a maintenance window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It follows from the spec, and can wait. For a server that is down it counts as a repair.
+    Planned,
+    /// A user has asked for it now.
+    Requested,
+    /// It brings back what is broken.
+    Repair,
+}
+
+impl Disruption {
+    /// Returns the kind of the disruption.
+    pub fn kind(self) -> Kind {
+        match self {
+            Self::Revision | Self::RolloutRestart => Kind::Planned,
+            Self::StorageClass | Self::PreferredZone => Kind::Planned,
+            Self::Password | Self::RequestedTransfer | Self::Replacement => Kind::Requested,
+            Self::Directive | Self::Unfence => Kind::Requested,
+            Self::BegunMove | Self::Revert | Self::WithoutQuorum => Kind::Repair,
+            Self::Recovery | Self::TieBreaker | Self::Unneeded => Kind::Repair,
+        }
+    }
 }
 
 /// Shows that the gate has allowed a disruption.
@@ -76,6 +104,9 @@ pub enum Blocker {
     /// A voter is fenced.
     #[error("spec.maintenance.fenced is set")]
     Fenced,
+    /// No maintenance window is open.
+    #[error("{0}")]
+    Window(Closed),
     /// The ensemble cannot do without the server.
     #[error("waiting because {0}")]
     Majority(#[from] Shortfall),
@@ -107,7 +138,11 @@ impl Blocker {
 
     /// Returns the reason of the wait, if the spec asks for that wait.
     pub fn requested(&self) -> Option<Reason> {
-        matches!(self, Self::Paused | Self::Fenced).then_some(Reason::RolloutPaused)
+        match self {
+            Self::Paused | Self::Fenced => Some(Reason::RolloutPaused),
+            Self::Window(_) => Some(Reason::WaitingForWindow),
+            Self::Majority(_) | Self::Settling { .. } | Self::Other(_) => None,
+        }
     }
 }
 
@@ -123,18 +158,20 @@ pub struct Holds<'a> {
     pub ages: &'a BTreeMap<ServerId, Age>,
     /// Whether a server of the same group, the voters or a pool, is fenced.
     pub is_fenced: bool,
+    /// Whether the maintenance windows are closed, and the user has not skipped them.
+    pub closed: Option<Closed>,
 }
 
 impl Holds<'_> {
     /// Checks that the spec allows `disruption` now, for `server` or else for a healthy server.
     ///
     /// # Errors
-    /// Fails during a pause or a fence, unless the disruption is exempt.
+    /// Fails during a pause or a fence, and outside the windows, unless the disruption is exempt.
     pub fn check(&self, disruption: Disruption, server: Option<&Server>) -> Result<(), Blocker> {
         use Disruption as D;
         let (obeys_pause, obeys_fence) = match disruption {
             D::Revision | D::RolloutRestart | D::StorageClass => (true, true),
-            D::BegunMove | D::Password => (true, true),
+            D::BegunMove | D::Password | D::Revert => (true, true),
             D::Replacement => (!server.is_some_and(Server::is_stopped), true),
             D::PreferredZone | D::TieBreaker => (true, false),
             D::RequestedTransfer | D::Directive | D::Unfence => (false, false),
@@ -146,13 +183,19 @@ impl Holds<'_> {
         if obeys_fence && self.is_fenced {
             return Err(Blocker::Fenced);
         }
-        Ok(())
+        let has_quorum = self.view.leader_view().is_some();
+        let is_repair = server.is_some_and(|it| window::needs_repair(it, self.age(it), has_quorum));
+        let closed = self.closed.filter(|_| disruption.kind() == Kind::Planned && !is_repair);
+        closed.map_or(Ok(()), |closed| Err(Blocker::Window(closed)))
+    }
+
+    fn age(&self, server: &Server) -> Duration {
+        self.ages.get(&server.member.id).map(|age| age.stage).unwrap_or_default()
     }
 
     /// Returns the seconds until `server` has been in its state for `seconds`.
     fn seconds_left(&self, server: &Server, seconds: i64) -> u64 {
-        let age = self.ages.get(&server.member.id).map_or(0, |age| age.stage.as_secs());
-        seconds.unsigned_abs().saturating_sub(age)
+        seconds.unsigned_abs().saturating_sub(self.age(server).as_secs())
     }
 }
 
@@ -204,8 +247,10 @@ impl Gate<'_> {
                 self.check_template(server)?;
             }
             // The new revision may be what brings the servers that are down back.
-            D::Revision if !server.is_up() => self.check_restart(server)?,
-            D::Revision | D::RolloutRestart | D::Password => self.check_only_one(server)?,
+            D::Revision | D::Revert if !server.is_up() => self.check_restart(server)?,
+            D::Revision | D::Revert | D::RolloutRestart | D::Password => {
+                self.check_only_one(server)?
+            }
             D::Replacement => {
                 self.check_deletion(&[id])?;
                 self.check_template(server)?;

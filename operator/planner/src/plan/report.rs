@@ -1,13 +1,13 @@
 //! What a reconcile has found out about an ensemble.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::gate::{Gate, Holds};
 use super::membership::Membership;
 use super::rollout::RolloutState;
 use super::step::Wait;
 use super::storage::volumes;
 use super::tls::TlsState;
+use super::window::Closed;
 use crate::model::desired::Desired;
 use crate::model::ensemble::Ensemble;
 use crate::model::quorum::ServerId;
@@ -47,6 +47,8 @@ pub struct Report {
     pub volumes: volumes::Resize,
     /// How long each server, including observers, has been observed in its current state.
     pub ages: BTreeMap<ServerId, Age>,
+    /// Whether the maintenance windows are closed.
+    pub closed: Option<Closed>,
     /// The reasons why the plan does not do more.
     pub waits: Vec<Wait>,
 }
@@ -55,22 +57,6 @@ impl Report {
     /// Returns `servers`, and the voters of the other sites.
     pub fn all_servers(&self) -> impl Iterator<Item = &Server> + Clone {
         self.sites.after(&self.servers)
-    }
-
-    /// Returns the gate for the `observers` of a pool. Kubernetes restarts them for a new template,
-    /// so their rollout asks only its `holds`.
-    pub fn pool_gate<'a>(&'a self, observers: &'a [Server]) -> Gate<'a> {
-        let Self { desired, view, ages, .. } = self;
-        Gate {
-            holds: Holds { desired, view, ages, is_fenced: false },
-            servers: observers,
-            is_pool: true,
-            voters: self.all_servers().collect(),
-            is_rolling: false,
-            is_scaling: false,
-            suspects_write_loss: self.rollout.suspects_write_loss(),
-            outdated_zones: BTreeSet::new(),
-        }
     }
 
     /// Returns the first wait that has one of `reasons`.

@@ -124,6 +124,7 @@ pub fn assess(context: &PlanContext<'_>) -> RolloutState {
         None if stale.is_empty() && !unproven => Phase::Complete,
         None if hold == Some(Blocker::Paused) => Phase::Paused(Pause::Rollout),
         None if !is_running || hold == Some(Blocker::Fenced) => Phase::Paused(Pause::Maintenance),
+        None if unproven && restart_order::waits_for_window(context) => Phase::WaitingForWindow,
         None if !stale.is_empty() && context.servers.iter().all(has_no_turn) => Phase::Cordoned,
         None => Phase::Rolling,
     };

@@ -135,13 +135,12 @@ fn ready(
 
 fn all_is_well(report: &Report, status: &ZabClusterStatus) -> Finding {
     let leader = status.membership.as_ref().map_or("", |membership| membership.leader.as_str());
-    Finding::new(
-        ConditionType::Ready,
-        ConditionStatus::True,
-        Reason::Ready,
-        format!(
-            "{} up, and {leader} is the leader.",
-            all_servers_are(report.all_servers().count())
-        ),
-    )
+    let all = all_servers_are(report.all_servers().count());
+    let up = format!("{all} up, and {leader} is the leader.");
+    // Flux and Helm would time out and roll the change back if this wait made the ensemble unready.
+    let (reason, message) = match report.wait(&[Reason::WaitingForWindow]) {
+        Some(wait) => (wait.reason, format!("{up} {}", wait.message)),
+        None => (Reason::Ready, up),
+    };
+    Finding::new(ConditionType::Ready, ConditionStatus::True, reason, message)
 }

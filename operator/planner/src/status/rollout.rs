@@ -1,17 +1,20 @@
 //! Builds `status.rollout`, including the fields that later reconciles read back.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::crd::status::{Restarting, RolloutPhase, RolloutStatus};
+use crate::model::reasons::Reason;
 use crate::observed::inventory::Inventory;
-use crate::observed::quorum_view::committed;
+use crate::observed::quorum_view::{QuorumView, committed};
 use crate::observed::server::Server;
 use crate::outcome::Outcome;
-use crate::plan::Report;
 use crate::plan::rollout::halting::{STORM_ELECTIONS, is_in_stage};
 use crate::plan::rollout::phase::Phase;
 use crate::plan::step::Step;
+use crate::plan::{Report, window};
 
 /// Returns the current or most recent rollout. There is none until the ensemble has been healthy
 /// once.
@@ -27,7 +30,7 @@ pub(super) fn status(
         Phase::Bootstrapping => return recorded.cloned(),
         Phase::Complete => RolloutPhase::Complete,
         Phase::Rolling | Phase::Cordoned => RolloutPhase::Rolling,
-        Phase::Paused(_) => RolloutPhase::Paused,
+        Phase::Paused(_) | Phase::WaitingForWindow => RolloutPhase::Paused,
         Phase::Halted(_) => RolloutPhase::Halted,
     };
     let same = rolling.recorded.as_ref();
@@ -60,7 +63,23 @@ pub(super) fn status(
         recent_elections: elections.recent,
         committed,
         restarting,
+        skip_window_nonce: match recorded.filter(|_| !is_change_done(report, outcome)) {
+            Some(recorded) => recorded.skip_window_nonce.clone(),
+            None => report.desired.rollout.skip_window_nonce.clone(),
+        },
     })
+}
+
+/// Whether no planned change of the voters is left, so that the windows apply again.
+fn is_change_done(report: &Report, outcome: &Outcome) -> bool {
+    // Leadership returns to a preferred zone a minute after the last restart.
+    let is_returning = report.wait(&[Reason::LeaderElsewhere]).is_some()
+        && report.ages.values().any(|age| age.stage < Duration::from_mins(2));
+    report.rollout.phase == Phase::Complete
+        && matches!(report.view, QuorumView::Healthy(_))
+        && outcome.done.is_empty()
+        && window::are_changes_done(&report.waits)
+        && !is_returning
 }
 
 /// Whether the restarted server is still waiting for its new pod.
@@ -81,7 +100,10 @@ impl Elections {
     /// Counts the elections until the rollout completes. Later elections are not caused by it.
     fn count(report: &Report, same: Option<&RolloutStatus>, now: Timestamp) -> Self {
         // A restart after a completed rollout is a new rollout, even if only the zones changed.
-        let begins = matches!(report.rollout.phase, Phase::Rolling | Phase::Cordoned);
+        let waits = report.rollout.phase == Phase::WaitingForWindow;
+        let begins = waits || matches!(report.rollout.phase, Phase::Rolling | Phase::Cordoned);
+        // Elections before the first restart say nothing about the new revision.
+        let same = same.filter(|_| !waits || !report.rollout.updated.is_empty());
         let same = same.filter(|same| !begins || same.phase != RolloutPhase::Complete);
         let epoch = report.view.leader_view().map(|leader_view| leader_view.epoch);
         let started_epoch = same.and_then(|same| same.started_epoch).or(epoch);

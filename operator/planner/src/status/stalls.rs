@@ -79,7 +79,8 @@ fn causes(report: &Report, outcome: &Outcome) -> Vec<Cause> {
 /// Returns a wait for unfinished work that the plan gives no reason for, so that this work has a
 /// deadline too.
 fn unexplained(report: &Report) -> Option<Wait> {
-    if report.waits.iter().any(|wait| wait.reason != Reason::CaOverlap) {
+    let explain_nothing = [Reason::CaOverlap, Reason::WaitingForWindow];
+    if report.waits.iter().any(|wait| !explain_nothing.contains(&wait.reason)) {
         return None;
     }
     match (&report.rollout.phase, &report.membership, down(report)) {

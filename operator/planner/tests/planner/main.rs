@@ -35,6 +35,7 @@ mod nodes;
 mod site_faults;
 mod stalls;
 mod tls;
+mod windows;
 
 mod backups;
 mod conditions;
@@ -60,3 +61,5 @@ mod standby_spec;
 mod stored;
 mod tls_spec;
 mod users;
+
+mod gate;

@@ -23,7 +23,7 @@ use crate::world::{World, key};
 const NO_QUORUM: QuorumView = QuorumView::NoQuorum { answered: 3 };
 
 /// Reconciles every 5 s, and returns the last plan.
-fn run(world: &mut World, seconds: i64) -> Plan {
+pub(crate) fn run(world: &mut World, seconds: i64) -> Plan {
     let plans = (0..seconds / 5).map(|_| {
         world.advance(5);
         world.reconcile(usize::MAX).0
@@ -32,14 +32,14 @@ fn run(world: &mut World, seconds: i64) -> Plan {
 }
 
 /// Returns a healthy ensemble with the servers 1 to 3 in the pods `x-0` to `x-2`.
-fn running() -> World {
+pub(crate) fn running() -> World {
     let mut world = World::new(json!({ "replicas": 3 }));
     assert_eq!(run(&mut world, 60).report.waits, []);
     world
 }
 
 /// Returns a view in which the first `synced` of the `voters` are in sync.
-fn view(synced: u8, voters: u8) -> QuorumView {
+pub(crate) fn view(synced: u8, voters: u8) -> QuorumView {
     let [synced, voters] = [synced, voters].map(|count| (1..=count).map(ServerId).collect());
     let (leader, pods) = (ServerId(1), [].into());
     QuorumView::Healthy(LeaderView { leader, epoch: 1, version: 1, voters, synced, pods })

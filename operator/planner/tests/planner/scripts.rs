@@ -39,7 +39,8 @@ macro_rules! topics {
 
 topics! {
     adoption bad_revision bootstrap drift fencing from_backup invalid_spec maintenance nodes
-    observers password recovery rollout scaling standby status storage tls write_loss zones
+    observers password recovery rollout scaling standby status storage tls windows write_loss
+    zones
 }
 
 #[test]
@@ -212,6 +213,8 @@ fn edit_settings(world: &mut World, key: &str, value: &str) -> Result<(), Box<dy
         "replace-drained" => world.edit(|spec| spec.replace_drained_volumes = value.parse().ok()),
         "common" => world.edit(|spec| spec.common_metadata = json::parse(value).unwrap()),
         "tls" => world.edit(|spec| spec.tls = json::parse(value).unwrap()),
+        "windows" => world.edit(|spec| spec.rollout.windows = json::parse(value).unwrap()),
+        "skip" => world.edit(|spec| spec.rollout.skip_window_nonce = text),
         "config" => world.edit(|spec| spec.config = json::parse(value).unwrap()),
         "layout" => world.edit(|spec| spec.zones = json::parse(value).unwrap()),
         "superuser" => world.edit(|spec| {

@@ -18,7 +18,8 @@ fn with_spec(spec: Value) -> Ensemble {
 fn only_commands_that_interrupt_clients_ask() {
     let ready = example(|_| ());
     let transfer = transfer_leader(&ready, None);
-    for change in [restart(&ready, "1"), transfer, fence(&ready, "example-0"), stop(&ready)] {
+    for change in [restart(&ready, "1", false), transfer, fence(&ready, "example-0"), stop(&ready)]
+    {
         assert!(change.unwrap().question.unwrap().contains("shop/example"));
     }
     let stopped = with_spec(json!({ "maintenance": { "stopped": true, "fenced": "example-0" } }));
@@ -31,17 +32,17 @@ fn only_commands_that_interrupt_clients_ask() {
 #[test]
 fn request_that_would_take_effect_later_is_refused() {
     let paused = with_spec(json!({ "maintenance": { "paused": true } }));
-    for change in [restart(&paused, "1"), stop(&paused), start(&paused), unfence(&paused)] {
+    for change in [restart(&paused, "1", false), stop(&paused), start(&paused), unfence(&paused)] {
         assert_refused(change, "spec.maintenance.paused");
     }
     let stopped = with_spec(json!({ "maintenance": { "stopped": true } }));
-    assert_refused(restart(&stopped, "1"), "kubectl zab start");
+    assert_refused(restart(&stopped, "1", false), "kubectl zab start");
     assert_refused(fence(&stopped, "example-0"), "kubectl zab start");
     let fenced = with_spec(json!({ "maintenance": { "fenced": "example-1" } }));
-    assert_refused(restart(&fenced, "1"), "kubectl zab unfence");
+    assert_refused(restart(&fenced, "1", false), "kubectl zab unfence");
     assert_refused(fence(&fenced, "example-0"), "kubectl zab unfence");
     let frozen = with_spec(json!({ "rollout": { "paused": true } }));
-    assert_refused(restart(&frozen, "1"), "spec.rollout.paused");
+    assert_refused(restart(&frozen, "1", false), "spec.rollout.paused");
     let degraded = example(|object| set_condition(object, "Ready", "False", "MembersDown"));
     assert_refused(transfer_leader(&degraded, None), "MembersDown");
 }
@@ -83,7 +84,7 @@ fn restart_ends_only_with_the_new_revision() {
             json!({ "phase": phase, "target": target, "updated": 3, "haltedReason": cause });
         example(|object| object["status"]["rollout"] = rollout)
     };
-    let goal = restart(&at("old", "Halted"), "1").unwrap().goal;
+    let goal = restart(&at("old", "Halted"), "1", false).unwrap().goal;
     for (target, phase) in [("old", "Halted"), ("old", "Complete"), ("new", "Rolling")] {
         assert_eq!(goal.outcome(&at(target, phase)), Outcome::Pending);
     }
@@ -103,4 +104,20 @@ fn removed_field_may_come_back_as_its_default() {
     let change = start(&with_stopped(true)).unwrap();
     assert!(change.is_in(&with_stopped(false)) && change.is_in(&with_spec(json!({}))));
     assert!(!change.is_in(&with_stopped(true)));
+}
+
+#[test]
+fn restart_waits_for_a_window_unless_it_is_urgent() {
+    let waiting = example(|object| {
+        let windows = json!([{ "schedule": "0 2 * * SAT", "durationMinutes": 120 }]);
+        object["spec"]["rollout"] = json!({ "windows": windows });
+        object["status"]["nextWindowTime"] = json!("2027-01-16T02:00:00Z");
+    });
+    let planned = restart(&waiting, "1", false).unwrap();
+    assert_eq!(planned.spec, json!({ "rollout": { "restartNonce": "1" } }));
+    let outcome = planned.goal.outcome(&waiting);
+    assert!(matches!(outcome, Outcome::Scheduled(text) if text.contains("2027-01-16T02:00:00Z")));
+    assert_eq!(restart(&waiting, "1", true).unwrap().spec["rollout"]["skipWindowNonce"], "1");
+    // An earlier operator has no windows, and its CRD would drop the field.
+    assert_eq!(restart(&example(|_| {}), "1", true).unwrap().spec, planned.spec);
 }

@@ -46,6 +46,8 @@ const FROM_TIE_BREAKER: Policy = Policy {
     stable_period: Duration::ZERO,
     backoff_seconds_min: 15,
 };
+/// The waits that can last for days, during which the servers do not change.
+const LONG_WAITS: [Reason; 2] = [Reason::NodeCordoned, Reason::WaitingForWindow];
 /// The limit of the delay, which doubles with each transfer. Older transfers are ignored.
 const BACKOFF_SECONDS_MAX: i64 = 86_400;
 
@@ -60,7 +62,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     }
     let is_steady = is_free
         && site_gate::rolling_site(context).is_none()
-        && builder.waits.iter().all(|wait| wait.reason == Reason::NodeCordoned)
+        && builder.waits.iter().all(|wait| LONG_WAITS.contains(&wait.reason))
         && rollout.phase.is_at_rest()
         && *context.membership == Membership::InSync
         && leader_view.synced == leader_view.voters
@@ -122,7 +124,8 @@ fn plan_preferred(
         Ok(permit) => permit,
         Err(blocker) => {
             let message = format!("{transfer} is postponed because {blocker}.");
-            return builder.wait(Reason::LeaderElsewhere, message);
+            let window = blocker.requested().filter(|it| *it == Reason::WaitingForWindow);
+            return builder.wait(window.unwrap_or(Reason::LeaderElsewhere), message);
         }
     };
     let moved = stored.table.leader_moved.as_ref();

@@ -13,6 +13,8 @@ pub enum Phase {
     Rolling,
     /// Only servers that could not return to their cordoned nodes are left to restart.
     Cordoned,
+    /// The remaining restarts wait for a maintenance window.
+    WaitingForWindow,
     /// The spec forbids restarts.
     Paused(Pause),
     /// The rollout was halted for this reason.
@@ -20,9 +22,9 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Whether the rollout leaves the servers to other changes. A cordon can last for days.
+    /// Whether the rollout leaves the servers to other changes. These waits can last for days.
     pub fn is_at_rest(&self) -> bool {
-        matches!(self, Self::Complete | Self::Cordoned)
+        matches!(self, Self::Complete | Self::Cordoned | Self::WaitingForWindow)
     }
 }
 

@@ -5,18 +5,39 @@ use std::collections::BTreeSet;
 use super::cordon;
 use super::halting::Halt;
 use super::phase::Phase;
-use crate::crd::status::HaltCause;
+use crate::crd::status::{HaltCause, RolloutPhase};
 use crate::model::quorum::{ServerId, majority};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
 use crate::observed::server_report::ServerReport;
 use crate::plan::context::PlanContext;
+use crate::plan::gate::Disruption;
 use crate::plan::membership::Membership;
 use crate::plan::{site_gate, timing};
 
 /// How long a stopped server is left alone when there is no quorum. It may come back unchanged and
 /// restore the quorum.
 const QUORUM_LOSS_GRACE_SECONDS: i64 = 60;
+
+/// Returns the disruption of a restart on the target revision.
+pub fn disruption(context: &PlanContext<'_>, last_good: Option<&str>) -> Disruption {
+    let is_new = last_good.is_some_and(|good| good != context.target_name);
+    if is_new { Disruption::Revision } else { Disruption::Revert }
+}
+
+/// Whether all remaining restarts on a new revision wait for a maintenance window. A rollout that
+/// has a voter down first waits for that voter.
+pub fn waits_for_window(context: &PlanContext<'_>) -> bool {
+    let (holds, target) = (context.holds(), context.target_name);
+    let mut left = context.servers.iter().filter(|it| {
+        it.runs_other_than(target) || timing::is_pod_overdue_on_other_revision(context, it, target)
+    });
+    let is_held = |server| holds.check(Disruption::Revision, Some(server)).is_err();
+    let is_finishing =
+        context.recorded_rollout().is_some_and(|it| it.phase == RolloutPhase::Rolling)
+            && context.servers.iter().any(|server| server.has_vote && !server.is_up());
+    left.next().is_some_and(is_held) && left.all(is_held) && !is_finishing
+}
 
 /// Returns the servers to restart next.
 pub fn next(
@@ -136,6 +157,8 @@ fn next_with_quorum(
         is_stale && server.other_ensemble.is_none() && server.wait_reason.is_none()
             || timing::is_pod_overdue_on_other_revision(context, server, target)
     });
+    let (holds, disruption) = (context.holds(), disruption(context, last_good));
+    let stale = stale.filter(|server| holds.check(disruption, Some(server)).is_ok());
     let is_any_down = context.servers.iter().any(|server| server.has_vote && !server.is_up());
     let no_voter_may_restart = is_any_down || leader_view.voters.len() == 1;
     let next = stale.min_by_key(|server| {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::RolloutState;
 use super::cordon;
 use super::phase::Phase;
+use super::restart_order;
 use crate::model::deadlines::NEW_NODE;
 use crate::model::drift;
 use crate::model::reasons::Reason;
@@ -37,10 +38,12 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
         if rollout.next.is_empty() {
             return report_down_servers(context, builder);
         }
-    } else if rollout.stale.is_empty() && rollout.phase != Phase::Rolling {
+    } else if rollout.stale.is_empty() && rollout.phase != Phase::Rolling
+        || rollout.phase == Phase::WaitingForWindow
+    {
         report_down_servers(context, builder);
         // In steady state there is nothing to do, so an unconfirmed quorum is not worth a wait.
-        if rollout.phase != Phase::Complete || context.view.leader_view().is_none() {
+        if !rollout.phase.is_at_rest() || context.view.leader_view().is_none() {
             quorum_wait(context, builder);
         }
         return;
@@ -76,6 +79,14 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
         QuorumView::NoQuorum { .. } => restart_stuck(context, rollout, builder),
         QuorumView::Unknown { .. } | QuorumView::Unsettled { .. } => quorum_wait(context, builder),
     }
+}
+
+/// Reports a rollout that waits for a maintenance window.
+pub fn report_window(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
+    let closed = context.closed.filter(|_| rollout.phase == Phase::WaitingForWindow);
+    let pending = counted(rollout.stale.len(), "server");
+    let message = closed.map(|closed| format!("A restart is pending for {pending}, but {closed}."));
+    builder.wait_if_some(Reason::WaitingForWindow, message);
 }
 
 fn quorum_wait(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
@@ -163,7 +174,8 @@ fn restart_next(
         (true, _) => " (the leader restarts last and transfers leadership before it exits)",
         (false, _) => "",
     };
-    match rollout.gate(context).permit(Disruption::Revision, server) {
+    let disruption = restart_order::disruption(context, rollout.last_good.as_deref());
+    match rollout.gate(context).permit(disruption, server) {
         Ok(permit) => builder.steps.extend(restart(context, rollout, permit, server, note)),
         Err(Blocker::Settling { server, seconds, left }) => {
             let message = format!(

@@ -110,9 +110,9 @@ impl<'a> ClassChange<'a> {
         other.is_some_and(|uid| self.claims(server).all(|(_, _, it)| it.uid != *uid))
     }
 
-    /// Returns the disruption of moving `server`, or else of moving any server.
+    /// Returns the disruption of moving the next `server`. Without one, the change only has to end.
     pub fn disruption(&self, server: Option<&Server>) -> Disruption {
-        let has_begun = server.is_some_and(|server| self.has_begun(server));
+        let has_begun = server.is_none_or(|server| self.has_begun(server));
         if has_begun { Disruption::BegunMove } else { Disruption::StorageClass }
     }
 

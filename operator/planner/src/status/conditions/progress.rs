@@ -83,12 +83,12 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
             halt.reason(),
             format!("The rollout is halted: {}.", halt.detail),
         ),
-        Phase::Bootstrapping | Phase::Complete if !report.formed => finding(
+        _ if !report.formed => finding(
             ConditionStatus::True,
             Reason::Founding,
             "The servers are starting and electing their first leader.".to_owned(),
         ),
-        Phase::Bootstrapping | Phase::Complete if is_applying => finding(
+        _ if is_applying => finding(
             ConditionStatus::True,
             Reason::Applying,
             "Updating Kubernetes objects to match the spec.".to_owned(),
@@ -98,7 +98,10 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
             Reason::Starting,
             "The ensemble has bootstrapped, and its servers are starting.".to_owned(),
         ),
-        Phase::Complete => finding(
+        _ if let Some(wait) = report.wait(&[Reason::WaitingForWindow]) => {
+            Finding::from_wait(ConditionType::Progressing, ConditionStatus::False, wait)
+        }
+        Phase::Complete | Phase::WaitingForWindow => finding(
             ConditionStatus::False,
             Reason::Complete,
             "All servers match the spec.".to_owned(),

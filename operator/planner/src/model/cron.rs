@@ -6,8 +6,6 @@
 use cronexpr::Crontab;
 use jiff::Timestamp;
 
-use super::reasons::{BackupReason, Finding};
-
 /// The abbreviations that a CronJob accepts.
 const ABBREVIATIONS: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
@@ -72,28 +70,32 @@ impl Field {
 }
 
 /// A cron expression in a time zone.
-pub(super) struct Cron(Crontab);
+pub(crate) struct Cron(Crontab);
 
 impl Cron {
-    /// Parses the fields of a schedule. The error names the field of the spec.
-    pub(super) fn parse(schedule: &str, time_zone: Option<&str>) -> Result<Self, Finding> {
-        let invalid = |message: String| Finding::new(BackupReason::InvalidSchedule, message);
+    /// Parses the fields `schedule` and `timeZone` of the object at `path`. The error names the
+    /// field, and has no full stop.
+    pub(crate) fn parse(
+        path: &str,
+        schedule: &str,
+        time_zone: Option<&str>,
+    ) -> Result<Self, String> {
         let zone = time_zone.unwrap_or("UTC");
         // The library would also read an offset or a further cron field here.
         if zone.contains(' ') || cronexpr::parse_crontab(&format!("* * * * * {zone}")).is_err() {
-            return Err(invalid(format!(
-                "spec.timeZone {zone:?} is unknown. Use an IANA name, such as Europe/Berlin."
-            )));
+            return Err(format!(
+                "{path}.timeZone {zone:?} is unknown. Use an IANA name, such as Europe/Berlin"
+            ));
         }
         let expanded = ABBREVIATIONS.iter().find(|(short, _)| *short == schedule.trim());
         let fields = expanded.map_or(schedule, |(_, long)| long).split_ascii_whitespace();
         let fields = Vec::from_iter(fields.map(str::to_uppercase));
         if fields.len() != FIELDS.len() {
-            return Err(invalid(format!(
-                "spec.schedule {schedule:?} must have five fields (minute, hour, day of month, \
-                 month, day of week), but has {}. There is no field for seconds.",
+            return Err(format!(
+                "{path}.schedule {schedule:?} must have five fields (minute, hour, day of month, \
+                 month, day of week), but has {}. There is no field for seconds",
                 fields.len()
-            )));
+            ));
         }
         let fields = Vec::from_iter(FIELDS.iter().zip(fields).map(|(it, text)| it.expand(&text)));
         cronexpr::parse_crontab(&format!("{} {zone}", fields.join(" "))).map(Self).map_err(
@@ -102,19 +104,19 @@ impl Cron {
                 let error = error.to_string();
                 let detail =
                     error.lines().last().unwrap_or_default().trim_start_matches([' ', '^']);
-                invalid(format!("spec.schedule {schedule:?} is invalid: {detail}."))
+                format!("{path}.schedule {schedule:?} is invalid: {detail}")
             },
         )
     }
 
     /// Returns the first time after `time`, if there is one within four years.
-    pub(super) fn next(&self, time: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn next(&self, time: Timestamp) -> Option<Timestamp> {
         self.0.find_next(time).ok().map(|next| next.timestamp())
     }
 
     /// Returns the last time after `since` that is not after `now`. It bisects, because a schedule
     /// that was suspended may have missed very many times.
-    pub(super) fn last(&self, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn last(&self, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
         let due_after = |time| self.next(time).filter(|next| *next <= now);
         let (mut last, mut none_after) = (due_after(since)?, now);
         while let Some(following) = due_after(last) {

@@ -1,0 +1,95 @@
+//! Decides whether `spec.rollout.windows` lets a planned disruption start.
+//!
+//! Each reconcile decides again from the clock, so a clock that was wrong leaves no trace.
+
+use std::fmt;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::wait::Wait;
+use crate::crd::spec::{Rollout, Window};
+use crate::error::SpecError;
+use crate::model::cron::Cron;
+use crate::model::deadlines::{NEW_NODE, RETRIES, SHORT};
+use crate::model::reasons::Reason;
+use crate::observed::server::Server;
+
+/// The waits of a planned change that has not finished, or that cannot be seen now.
+const UNFINISHED: [Reason; 8] = [
+    Reason::InvalidSpec,
+    Reason::NodeCordoned,
+    Reason::ObjectsUnknown,
+    Reason::RollingRestart,
+    Reason::RolloutPaused,
+    Reason::StorageClassChanging,
+    Reason::StorageClassUnproven,
+    Reason::TlsChanging,
+];
+
+/// Says that no window is open. It is displayed as a clause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Closed {
+    /// When the next window opens. It is unknown if a window is invalid.
+    pub until: Option<Timestamp>,
+}
+
+impl fmt::Display for Closed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.until {
+            Some(time) => write!(f, "no maintenance window opens before {time}"),
+            None => f.write_str("spec.rollout.windows is invalid"),
+        }
+    }
+}
+
+/// Returns `None` if a window is open at `now`, or if there are no windows.
+pub fn closed(rollout: &Rollout, now: Timestamp) -> Option<Closed> {
+    let Ok(starts) = starts(rollout, now) else { return Some(Closed { until: None }) };
+    let first = starts.into_iter().min().filter(|first| *first > now)?;
+    Some(Closed { until: Some(first) })
+}
+
+/// Returns the error of the first invalid window.
+pub fn problem(rollout: &Rollout, now: Timestamp) -> Option<SpecError> {
+    starts(rollout, now).err().map(SpecError::Mistake)
+}
+
+/// Returns the first start of each window whose end is after `now`.
+fn starts(rollout: &Rollout, now: Timestamp) -> Result<Vec<Timestamp>, String> {
+    let start = |(index, window): (usize, &Window)| {
+        let path = format!("spec.rollout.windows[{index}]");
+        let cron = Cron::parse(&path, &window.schedule, window.time_zone.as_deref())?;
+        let earliest = now.checked_sub(SignedDuration::from_mins(window.duration_minutes.into()));
+        let start = earliest.ok().and_then(|earliest| cron.next(earliest));
+        start.ok_or_else(|| format!("{path}.schedule {:?} matches no day", window.schedule))
+    };
+    rollout.windows.iter().enumerate().map(start).collect()
+}
+
+/// Whether `spec.rollout.skipWindowNonce` has a value that the status has not `recorded` as used.
+/// A status that was lost opens nothing.
+pub fn is_skipped(rollout: &Rollout, recorded: Option<&str>) -> bool {
+    let nonce = &rollout.skip_window_nonce;
+    !nonce.is_empty() && recorded.is_some_and(|recorded| recorded != nonce)
+}
+
+/// Whether the changes that have skipped the windows are over, as far as `waits` shows.
+pub fn are_changes_done(waits: &[Wait]) -> bool {
+    !waits.iter().any(|wait| UNFINISHED.contains(&wait.reason))
+}
+
+/// Whether `server`, which has had its state for `age`, is down and does not come back by itself.
+/// Updating it is then a repair. A pod that is only starting keeps its revision.
+pub fn needs_repair(server: &Server, age: Duration, has_quorum: bool) -> bool {
+    let patience = match &server.report {
+        _ if server.is_up() => return false,
+        Some(report) if report.loading().is_some() => return false,
+        _ if server.is_stopped() && server.is_flapping() => Duration::ZERO,
+        _ if !has_quorum => RETRIES,
+        _ if server.may_get_a_new_node() => NEW_NODE,
+        _ if server.is_stuck() => RETRIES,
+        _ => SHORT,
+    };
+    age >= patience
+}
