@@ -32,7 +32,7 @@ pub(super) fn plan(
     // A server that reports no members is so old that it would listen on the advertised address.
     let is_ready = |it: &Server| it.is_up() && it.report.iter().any(|it| it.members.is_some());
     let may_add = are_current
-        && report.rollout.phase == Phase::Complete
+        && matches!(report.rollout.phase, Phase::Complete | Phase::WaitingForWindow)
         && report.servers.iter().all(is_ready);
     let has_same_voters = committed.version == view.version
         && committed.ids() == report.servers.iter().map(|server| server.member.id).collect();

@@ -226,9 +226,9 @@ fn next_zone<'a>(
     let is_new = |zone: &ZoneName| is_same(zone).unwrap_or(true);
     let is_done = |server: &Server| server.runs(revision.name()) && server.is_up();
     let mut in_new = state.servers.iter().filter(|server| is_new(&server.member.zone));
-    let holds = state.holds(voters);
-    if holds.check(Disruption::Revision, None).is_err() {
-        let is_repair = |it: &&Server| holds.check(Disruption::Revision, Some(it)).is_ok();
+    let gate = state.gate(voters);
+    if gate.holds.check(Disruption::Revision, None).is_err() {
+        let is_repair = |it: &&Server| gate.permit(Disruption::Revision, it).is_ok();
         let mut zones = state.servers.iter().filter(is_repair).map(|server| &server.member.zone);
         return zones.find(|zone| !is_new(zone));
     }

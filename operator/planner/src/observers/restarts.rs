@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::pool_state::PoolState;
 use crate::model::ensemble::ZoneName;
-use crate::model::revision::Revision;
+use crate::model::revision::{Revision, template_revision};
 use crate::objects::{self, stateful_set::Updates};
 use crate::observed::inventory::Inventory;
 use crate::observed::quorum_view::QuorumView;
@@ -30,12 +30,13 @@ pub(super) fn updates(
     let in_zone = state.servers.iter().filter(|server| server.member.zone == *zone);
     let mut pods = in_zone.filter_map(|it| observed.group.pods.as_ref().ok()?.get(&it.member.pod));
     let has_new_revision = pods.any(|pod| pod.revision.as_deref() != Some(revision.name()));
-    let holds = state.holds(voters);
-    // A pause lets a zone finish, but does not continue one that the end of a window has stopped.
-    let is_stopped = holds.check(Disruption::Revision, None).is_err()
-        && set(observed, state, zone).map(Updates::of) == Some(Updates::OnDelete);
-    match has_new_revision && !is_stopped || zone_in_turn(voters, observed, state) == Some(zone) {
-        true if holds.closed.is_none() => Updates::Rolling,
+    // A zone that got its revision outside a window, or was stopped at its end, waits for its turn.
+    let is_interrupted = set(observed, state, zone).is_some_and(|set| {
+        Updates::of(set) == Updates::OnDelete && template_revision(set) == Some(revision.name())
+    });
+    let has_turn = || zone_in_turn(voters, observed, state) == Some(zone);
+    match has_new_revision && !is_interrupted || has_turn() {
+        true if state.holds(voters).closed.is_none() => Updates::Rolling,
         _ => Updates::OnDelete,
     }
 }

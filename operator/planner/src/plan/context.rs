@@ -66,7 +66,7 @@ pub struct PlanContext<'a> {
     pub leader_refusal: LeaderRefusal,
     /// Whether the API server refused to create a Job in the last reconcile.
     pub is_job_refused: bool,
-    /// Whether the maintenance windows are closed.
+    /// The closed maintenance windows, even if the user has skipped them.
     pub closed: Option<Closed>,
     /// The wall-clock time.
     pub now: Timestamp,

@@ -59,7 +59,7 @@ pub enum Disruption {
 /// Why a disruption happens, which decides whether it waits for a maintenance window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It follows from the spec, and can wait. For a server that is down it counts as a repair.
+    /// It follows from the spec, and can wait. The update of a server that stays down is a repair.
     Planned,
     /// A user has asked for it now.
     Requested,
@@ -137,7 +137,7 @@ impl Blocker {
     }
 
     /// Returns the reason of the wait, if the spec asks for that wait.
-    pub fn requested(&self) -> Option<Reason> {
+    pub fn wait_reason(&self) -> Option<Reason> {
         match self {
             Self::Paused | Self::Fenced => Some(Reason::RolloutPaused),
             Self::Window(_) => Some(Reason::WaitingForWindow),
@@ -158,7 +158,7 @@ pub struct Holds<'a> {
     pub ages: &'a BTreeMap<ServerId, Age>,
     /// Whether a server of the same group, the voters or a pool, is fenced.
     pub is_fenced: bool,
-    /// Whether the maintenance windows are closed, and the user has not skipped them.
+    /// The closed maintenance windows, unless the user has skipped them.
     pub closed: Option<Closed>,
 }
 
@@ -184,7 +184,9 @@ impl Holds<'_> {
             return Err(Blocker::Fenced);
         }
         let has_quorum = self.view.leader_view().is_some();
-        let is_repair = server.is_some_and(|it| window::needs_repair(it, self.age(it), has_quorum));
+        // A new storage class is no repair, because it deletes the server's data.
+        let is_repair = disruption != D::StorageClass
+            && server.is_some_and(|it| window::needs_repair(it, self.age(it), has_quorum));
         let closed = self.closed.filter(|_| disruption.kind() == Kind::Planned && !is_repair);
         closed.map_or(Ok(()), |closed| Err(Blocker::Window(closed)))
     }

@@ -47,7 +47,7 @@ pub struct Report {
     pub volumes: volumes::Resize,
     /// How long each server, including observers, has been observed in its current state.
     pub ages: BTreeMap<ServerId, Age>,
-    /// Whether the maintenance windows are closed.
+    /// The closed maintenance windows, even if the user has skipped them.
     pub closed: Option<Closed>,
     /// The reasons why the plan does not do more.
     pub waits: Vec<Wait>,

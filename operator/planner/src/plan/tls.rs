@@ -118,7 +118,7 @@ impl TlsState {
         }
         if is_pending && is_rolled_out && desired.problem.is_none() {
             let hold = holds.check(Disruption::Revision, None).err();
-            let reason = hold.and_then(|it| it.requested()).unwrap_or(Reason::TlsChanging);
+            let reason = hold.and_then(|it| it.wait_reason()).unwrap_or(Reason::TlsChanging);
             builder.wait(reason, self.pending_message(desired));
         }
     }

@@ -13,10 +13,11 @@ use crate::error::SpecError;
 use crate::model::cron::Cron;
 use crate::model::deadlines::{NEW_NODE, RETRIES, SHORT};
 use crate::model::reasons::Reason;
+use crate::observed::inventory::Readiness;
 use crate::observed::server::Server;
 
 /// The waits of a planned change that has not finished, or that cannot be seen now.
-const UNFINISHED: [Reason; 8] = [
+const UNFINISHED: [Reason; 9] = [
     Reason::InvalidSpec,
     Reason::NodeCordoned,
     Reason::ObjectsUnknown,
@@ -25,6 +26,7 @@ const UNFINISHED: [Reason; 8] = [
     Reason::StorageClassChanging,
     Reason::StorageClassUnproven,
     Reason::TlsChanging,
+    Reason::WaitingForSite,
 ];
 
 /// Says that no window is open. It is displayed as a clause.
@@ -82,8 +84,10 @@ pub fn are_changes_done(waits: &[Wait]) -> bool {
 /// Whether `server`, which has had its state for `age`, is down and does not come back by itself.
 /// Updating it is then a repair. A pod that is only starting keeps its revision.
 pub fn needs_repair(server: &Server, age: Duration, has_quorum: bool) -> bool {
+    // One failed request makes a server look down, so this goes by the readiness of its pod.
+    let is_ready = server.pod.as_ref().is_some_and(|pod| matches!(pod.ready, Readiness::Since(_)));
     let patience = match &server.report {
-        _ if server.is_up() => return false,
+        _ if is_ready => return false,
         Some(report) if report.loading().is_some() => return false,
         _ if server.is_stopped() && server.is_flapping() => Duration::ZERO,
         _ if !has_quorum => RETRIES,

@@ -102,7 +102,7 @@ impl Elections {
         // A restart after a completed rollout is a new rollout, even if only the zones changed.
         let waits = report.rollout.phase == Phase::WaitingForWindow;
         let begins = waits || matches!(report.rollout.phase, Phase::Rolling | Phase::Cordoned);
-        // Elections before the first restart say nothing about the new revision.
+        // Elections during a wait for a window halt nothing, and count from the first restart on.
         let same = same.filter(|_| !waits || !report.rollout.updated.is_empty());
         let same = same.filter(|same| !begins || same.phase != RolloutPhase::Complete);
         let epoch = report.view.leader_view().map(|leader_view| leader_view.epoch);
@@ -114,7 +114,7 @@ impl Elections {
             _ => counted,
         };
         let mut recent = same.map(|same| same.recent_elections.clone()).unwrap_or_default();
-        if number > counted {
+        if number > counted && !waits {
             recent.push(Time(now));
             recent.drain(..recent.len().saturating_sub(STORM_ELECTIONS));
         }

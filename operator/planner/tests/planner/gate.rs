@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use planner::model::quorum::ServerId;
 use planner::model::reasons::Reason;
-use planner::observed::inventory::ContainerState;
+use planner::observed::inventory::{ContainerState, Readiness};
 use planner::observed::quorum_view::QuorumView;
 use planner::observed::server::ServerState;
 use planner::plan::Report;
@@ -71,6 +72,7 @@ impl State {
         self.with(|it| {
             let server = &mut it.servers[id - 1];
             server.state = ServerState::Down(String::new());
+            server.pod.as_mut().unwrap().ready = Readiness::NotSince(Timestamp::UNIX_EPOCH);
             if let Some(reason) = reason.map(str::to_owned) {
                 let stopped = ContainerState::Stopped { reason, message: String::new() };
                 (server.pod.as_mut().unwrap().process, server.report) = (stopped, None);
@@ -117,7 +119,7 @@ fn spec_holds_back_only_what_can_wait() {
     assert!(paused.down(3, Some("Error")).permit(Replacement).is_ok());
     healthy.and("fenced").blocks(&[RESTARTS]);
     healthy.and("closed").blocks(&[&[Revision, RolloutRestart, StorageClass, PreferredZone]]);
-    let reason = |state: State| state.permit(StorageClass).unwrap_err().requested();
+    let reason = |state: State| state.permit(StorageClass).unwrap_err().wait_reason();
     assert_eq!(reason(paused), Some(Reason::RolloutPaused));
     assert_eq!(reason(healthy.and("closed")), Some(Reason::WaitingForWindow));
     assert_eq!(reason(healthy.and("rolling")), None);
@@ -139,6 +141,9 @@ fn closed_window_lets_a_server_be_updated_once_it_stays_down() {
         assert_eq!((waits(seconds - 1), waits(seconds)), (true, false), "{seconds}");
     }
     assert!(closed.down(3, Some("OOMKilled")).crashed(3, 2).aged(3, 0).permit(Revision).is_ok());
+    assert!(closed.down(3, None).aged(3, 9999).permit(StorageClass).is_err());
+    let unanswered = closed.with(|it| it.servers[2].state = ServerState::Down(String::new()));
+    assert!(unanswered.aged(3, 9999).permit(Revision).is_err());
     assert!(closed.crashed(3, 9).aged(3, 9999).permit(Revision).is_err());
 }
 

@@ -37,7 +37,11 @@ pub fn plan(
     let mut reports = context.servers.iter().filter_map(|server| server.report.as_ref());
     // An older server would try to listen on the advertised address.
     let is_too_old = reports.any(|report| report.members.is_none());
-    let is_rolled_out = rollout.phase == Phase::Complete && context.view.leader_view().is_some();
+    // A rollout that waits may turn on TLS or authentication, so the first address waits with it.
+    let is_exposed = context.servers.iter().any(|server| server.member.address.is_some());
+    let is_at_rest =
+        rollout.phase == Phase::Complete || rollout.phase == Phase::WaitingForWindow && is_exposed;
+    let is_rolled_out = is_at_rest && context.view.leader_view().is_some();
     if is_too_old && is_rolled_out && context.desired.services.per_server.is_some() {
         let message =
             "spec.services.perServer needs newer servers. Set spec.version or spec.image.";

@@ -124,7 +124,7 @@ fn plan_preferred(
         Ok(permit) => permit,
         Err(blocker) => {
             let message = format!("{transfer} is postponed because {blocker}.");
-            let window = blocker.requested().filter(|it| *it == Reason::WaitingForWindow);
+            let window = blocker.wait_reason().filter(|it| *it == Reason::WaitingForWindow);
             return builder.wait(window.unwrap_or(Reason::LeaderElsewhere), message);
         }
     };

@@ -188,7 +188,10 @@ fn restart_next(
             let message = format!("Cannot restart server {id}: {shortfall}.");
             builder.wait(Reason::MajorityAtRisk, message);
         }
-        Err(other) => builder.wait(Reason::TemplatePending, format!("Server {id} is {other}.")),
+        Err(other) => {
+            let reason = other.wait_reason().unwrap_or(Reason::RollingRestart);
+            builder.wait(reason, format!("Cannot restart server {id} yet: {other}."));
+        }
     }
 }
 
@@ -242,7 +245,7 @@ pub fn restart_unchanged(
     }
     let due = format!("{} needs a restart {need}", timing::display_name(server));
     match rollout.gate(context).permit(disruption, server) {
-        Err(blocker) if let Some(reason) = blocker.requested() => {
+        Err(blocker) if let Some(reason) = blocker.wait_reason() => {
             builder.wait(reason, format!("{due}, but {blocker}."));
         }
         // Only the password cannot wait for days, because the operator needs it.

@@ -55,7 +55,7 @@ impl Next {
 
     /// Returns the wait for `blocker`.
     pub fn blocked(blocker: &Blocker) -> Self {
-        let reason = blocker.requested().unwrap_or(Reason::StorageClassChanging);
+        let reason = blocker.wait_reason().unwrap_or(Reason::StorageClassChanging);
         Self { steps: Vec::new(), reason, detail: blocker.to_string() }
     }
 }

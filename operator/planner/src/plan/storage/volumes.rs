@@ -85,9 +85,13 @@ pub fn plan(
         return Resize::Done;
     }
     let restart = (!to_restart.is_empty()).then(|| {
+        let window = match desired.rollout.windows.is_empty() {
+            true => "",
+            false => " Also change spec.rollout.skipWindowNonce, or it waits for a window.",
+        };
         format!(
             " Some drivers grow a file system only when its pod restarts. If this lasts for two \
-             minutes, run: kubectl -n {} rollout restart {}.",
+             minutes, run: kubectl -n {} rollout restart {}.{window}",
             desired.namespace,
             Vec::from_iter(to_restart).join(" ")
         )
