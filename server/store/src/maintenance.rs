@@ -205,6 +205,7 @@ impl SnapshotWriter {
             self.files.remove(Dir::Data, &writing.name)?;
             return Ok(SnapshotProgress::Done(SnapshotOutcome::Outdated));
         }
+        assert!(writing.is_written(), "a snapshot is complete and synced before it is published");
         snapshot_file::publish(&self.files, &writing.name, &name)?;
         Ok(SnapshotProgress::Done(SnapshotOutcome::Durable))
     }
@@ -405,7 +406,9 @@ fn remove_old(
     }
     // Files of one zxid with different compressions count as one snapshot.
     complete.dedup();
-    let purge = retention::choose(&all, &complete, &logs(files)?, keep, retain_after);
+    let logs = logs(files)?;
+    let purge = retention::choose(&all, &complete, &logs, keep, retain_after);
+    purge.assert_keeps_history(&complete, &logs);
     for snapshot in snapshots {
         if purge.snapshots.contains(&snapshot.zxid) {
             files.remove(Dir::Data, &snapshot.name)?;

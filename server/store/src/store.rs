@@ -231,6 +231,7 @@ impl Store {
     pub fn save_epochs(&mut self, epochs: Epochs) -> Result<()> {
         self.unless_poisoned(|store| {
             store.log.sync()?;
+            assert_eq!(store.durable(), store.last(), "a history is durable before its epoch");
             epoch_file::save(&store.files, store.epochs, epochs)?;
             store.epochs = epochs;
             if !store.trusted && epochs.current > Epoch(0) {
@@ -446,6 +447,7 @@ impl Store {
         );
         self.unless_poisoned(|store| {
             store.log.sync()?;
+            assert!(tree.last_zxid() <= store.durable().0, "a snapshot has only durable writes");
             store.log.roll_for_snapshot()?;
             // Old log files are purged after a snapshot, and open cursors would keep their space in
             // use.

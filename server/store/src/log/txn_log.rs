@@ -203,6 +203,7 @@ impl TxnLog {
         for batch in std::mem::take(&mut self.batches) {
             self.write(batch)?;
         }
+        assert_eq!(self.durable, self.last, "a sync makes every appended transaction durable");
         Ok(())
     }
 
@@ -211,7 +212,9 @@ impl TxnLog {
         let Some(ActiveSegment { mut file, end, .. }) = self.active.take() else { return Ok(()) };
         let (offset, dbid) = segment::closed(end);
         file.write_at(offset, &dbid)?;
-        file.truncate(segment::closed_bytes(end, file.page_bytes()))?;
+        let size = segment::closed_bytes(end, file.page_bytes());
+        assert!(size > end, "closing a log file keeps all its records");
+        file.truncate(size)?;
         file.sync()
     }
 
@@ -249,6 +252,7 @@ impl TxnLog {
     }
 
     fn write(&mut self, mut batch: Batch) -> Result<()> {
+        assert!(may_follow(self.durable, batch.first), "a batch continues the durable log");
         let length = batch.bytes.len() as u64;
         let fits = |active: &ActiveSegment| {
             length <= BATCH_BYTES_MAX && active.size_with(length) <= active.size
@@ -271,6 +275,7 @@ impl TxnLog {
             active.cached_end = guard_at + page_bytes;
             batch.bytes.resize((active.cached_end - active.end) as usize, 0);
         }
+        assert!(batch.bytes.len() as u64 > length, "a write has all its records and a watermark");
         active.file.write_at(active.end, &batch.bytes)?;
         active.file.sync()?;
         if active.end == HEADER_BYTES {

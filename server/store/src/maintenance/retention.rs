@@ -13,6 +13,23 @@ pub(crate) struct PurgeSet {
     pub(crate) logs: Vec<Zxid>,
 }
 
+impl PurgeSet {
+    /// Checks that the remaining files still have the newest complete snapshot and the log after
+    /// it. It compares only names, so it holds for any files.
+    pub(crate) fn assert_keeps_history(&self, complete: &[Zxid], logs: &[Zxid]) {
+        let Some(newest) = complete.iter().max() else {
+            return assert_eq!(*self, Self::default(), "a purge needs a complete snapshot");
+        };
+        assert!(!self.snapshots.contains(newest), "a purge keeps the newest complete snapshot");
+        assert!(logs.starts_with(&self.logs), "a purge leaves no gap in the log");
+        let first_kept = logs.get(self.logs.len());
+        assert!(
+            self.logs.is_empty() || first_kept.is_some_and(|first| first.0 - 1 <= newest.0),
+            "a purge keeps the log after the newest complete snapshot"
+        );
+    }
+}
+
 /// Returns the files to purge. `complete` and `logs` must be sorted in ascending order.
 ///
 /// The newest `keep` complete snapshots are kept. So is every log file that may hold a transaction
