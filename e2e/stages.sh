@@ -322,7 +322,7 @@ stage_units() { # unit, property and golden tests of all crates, a short simulat
 }
 stage_namespaces() { # the tests of the server that need their own DNS, mounts, addresses or ports
   expect_tests test_all_crates --lib --test server --no-fail-fast -- --ignored --test-threads=4 \
-    --skip s3:: --skip ::record_ --skip ::first_release_starts_ --skip start::shards::
+    --skip s3:: --skip ::record_ --skip ::first_release_starts_ --skip start::shards:: --skip _within_large_bounds
 }
 stage_examples() { # the examples in documentation comments
   expect_tests test_all_crates --doc
@@ -333,6 +333,12 @@ stage_simulator() { # 1000 simulated ensembles, and the injected bugs
 stage_simulator_long() { # 1000 simulated ensembles with new seeds
   SIM_FROM=$(draw_seed simulator_long) SIM_SEEDS=1000 \
     expect_tests cargo test --workspace --test sim -- seeds::
+}
+stage_exhaustive_long() { # the exhaustive check of the consensus core with its large bounds, in 4 GB of memory
+  # The compiler must not run under the limit.
+  cargo test --workspace --lib --no-run
+  ulimit -v $((4 * 1024 * 1024))
+  passes=1 expect_tests test_all_crates --lib -- --ignored --nocapture _within_large_bounds
 }
 stage_histories() { # 100 random operation sequences for each property of the planner, in a model of Kubernetes
   PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- properties::

@@ -248,6 +248,9 @@ const ABBREVIATIONS: &[(&str, &str)] = &[
     ("val", "value"),
 ];
 
-/// The allocator crate sets its own lints, because the workspace lints forbid `unsafe`.
-const EXCEPTIONS: &[Exception] =
-    &[Exception { rule: Rule::Dependencies, under: "server/allocator/Cargo.toml" }];
+const EXCEPTIONS: &[Exception] = &[
+    // The allocator crate sets its own lints, because the workspace lints forbid `unsafe`.
+    Exception { rule: Rule::Dependencies, under: "server/allocator/Cargo.toml" },
+    // The exhaustive check is compiled only for tests.
+    Exception { rule: Rule::Purity, under: "server/zab/src/checker/" },
+];

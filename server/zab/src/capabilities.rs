@@ -5,7 +5,7 @@
 //! are sent only the packets that they know.
 
 /// A set of protocol extensions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Capabilities(u8);
 
 impl Capabilities {
@@ -79,7 +79,7 @@ impl Capabilities {
 }
 
 /// What a zab-server learner adds to ZooKeeper's handshake. The default adds nothing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Extensions {
     /// The capabilities that the learner offers.
     pub capabilities: Capabilities,

@@ -7,7 +7,7 @@ use crate::configuration::{ConfigurationCodec, Configurations};
 use crate::ensemble::{Membership, ServerId};
 
 /// How a leader treats learners that are not in any configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Joiners {
     /// They are disconnected unless they are observers. Membership is fixed, so they can never
     /// become voters.
@@ -26,6 +26,7 @@ impl Joiners {
 
 /// The settings of one server. The timeouts come from `zoo.cfg`.
 #[derive(Clone, Debug)]
+#[cfg_attr(test, derive(Hash))]
 pub struct Config {
     /// The id of this server.
     pub id: ServerId,

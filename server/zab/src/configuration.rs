@@ -15,7 +15,7 @@ use crate::ensemble::{Ensemble, Membership, ServerId};
 use crate::zxid::Zxid;
 
 /// One configuration of the ensemble.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Configuration {
     /// The zxid of the transaction that proposed this configuration. A configuration from the files
     /// has version zero until its first leader gives it `epoch:0`. Later configurations have higher
@@ -77,7 +77,7 @@ impl ConfigurationCodec for FixedMembership {
 }
 
 /// The configurations that a server uses for quorum decisions.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Configurations {
     /// The newest configuration that is known to be committed.
     pub current: Configuration,

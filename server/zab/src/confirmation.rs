@@ -23,7 +23,7 @@ impl ConfirmationRound {
 }
 
 /// The newest round in each state. `confirmed <= started <= requested` always holds.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Rounds {
     pub(crate) requested: ConfirmationRound,
     pub(crate) started: ConfirmationRound,

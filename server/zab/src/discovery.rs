@@ -11,7 +11,7 @@ use crate::ensemble::ServerId;
 use crate::zxid::{EPOCHS_AHEAD_MAX, Epoch};
 
 /// The promises that a prospective leader has collected.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Discovery {
     accepted: BTreeMap<ServerId, Epoch>,
     acknowledged: BTreeSet<ServerId>,

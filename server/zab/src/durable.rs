@@ -6,7 +6,7 @@
 /// Everything that other servers rely on is built from this type: an ACK, the epoch in ACKEPOCH,
 /// and the leader's own share of a quorum. The compiler thus prevents building them from a write
 /// that is still in flight.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Durable<T>(T);
 
 impl<T: Copy> Durable<T> {

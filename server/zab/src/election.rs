@@ -69,7 +69,7 @@ const TRANSFER_TARGET_TIMEOUT_MS: u64 = 1_000;
 const EARLY_LINKS_MAX: usize = 256;
 
 /// The role of a server that has no leader.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Looking {
     proposal: Vote,
     /// The vote that each round starts with: for this server, or at first for the target of a

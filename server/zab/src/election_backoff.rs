@@ -26,7 +26,7 @@ use crate::zxid::Millis;
 const BACKOFF_MS_MAX: u64 = 60_000;
 
 /// The state of the election backoff. It is reset when the server starts to lead or follow.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ElectionBackoff {
     until: Option<Millis>,
     /// The duration of the latest backoff.

@@ -25,7 +25,7 @@ pub enum Membership {
 }
 
 /// One group of a hierarchical quorum: its voters and their weights (`group.N`, `weight.N`).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Group {
     weights: BTreeMap<ServerId, u64>,
     /// Half of the total weight, rounded down. A majority of the group has more than this.
@@ -52,7 +52,7 @@ impl Group {
 }
 
 /// The members of one configuration and their quorum rule. All quorum arithmetic is in this type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ensemble {
     members: BTreeMap<ServerId, Membership>,
     voters: BTreeSet<ServerId>,

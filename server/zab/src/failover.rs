@@ -16,7 +16,7 @@ use crate::message::Notification;
 use crate::zxid::Millis;
 
 /// What a server knows about failures, and about its peers' support for fast failover.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Failover {
     pub(crate) timeout: FailureTimeout,
     pub(crate) counts: FailoverCounts,

@@ -18,7 +18,7 @@ const DELAY_FACTOR: u64 = 2;
 const PERIOD_MS: u64 = 30_000;
 
 /// The failure timeout: twice the longest recent delay, within the configured bounds.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct FailureTimeout {
     floor_ms: u64,
     ceiling_ms: u64,
@@ -99,7 +99,7 @@ impl FailureTimeout {
 }
 
 /// Fires once per heartbeat interval, or never if heartbeats are turned off.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct HeartbeatTimer {
     due: Option<Millis>,
 }

@@ -35,7 +35,7 @@ use crate::zxid::{Epoch, Epochs, Millis, Zxid};
 
 /// The number of attempts to dial a leader, and the delay between them.
 const DIALS_MAX: u32 = 5;
-const DIAL_PAUSE_MS: u64 = 100;
+pub(crate) const DIAL_PAUSE_MS: u64 = 100;
 
 /// The last zxid of a log that shares nothing with any other. An Apache ZooKeeper server without a
 /// database reports it.
@@ -45,7 +45,7 @@ const NO_HISTORY: Zxid = Zxid(-1);
 type PacketResult = Result<(), LeaderViolation>;
 
 /// The stage of a learner's connection to its leader.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 enum Stage {
     /// A dial failed, and the learner waits before the next attempt.
     Pausing { until: Millis },
@@ -68,7 +68,7 @@ enum Stage {
 }
 
 /// Whether the leader may count this server's promise.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum PromiseCounts {
     Yes,
     /// This server promised to the epoch earlier, or its database is untrusted.
@@ -76,14 +76,14 @@ enum PromiseCounts {
 }
 
 /// Whether UPTODATE arrived before the learner acknowledged NEWLEADER.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum UpToDate {
     Awaited,
     Received,
 }
 
 /// A proposal that arrived during synchronization and is not in the log yet.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 struct BufferedProposal {
     zxid: Zxid,
     payload: Bytes,
@@ -91,7 +91,7 @@ struct BufferedProposal {
 }
 
 /// The result of comparing [`Message::Common`] with this server's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Comparison {
     /// Both logs have the same transaction.
     Equal,
@@ -104,7 +104,7 @@ enum Comparison {
 }
 
 /// The role of a follower or observer.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Following {
     leader: ServerId,
     link: LinkId,
@@ -358,6 +358,12 @@ impl Following {
     ) -> PacketResult {
         if let (Some(kept), Stage::Receiving { .. }) = (self.repeats, &self.stage) {
             return self.on_repetition(server, kept, &message, outputs);
+        }
+        #[cfg(test)]
+        if crate::checker::Bug::SavesEpochBeforeHistory.is_injected()
+            && matches!(self.stage, Stage::AwaitingPlan)
+        {
+            server.save_epochs(Epochs { current: self.epoch, ..server.epochs }, outputs);
         }
         match message {
             Message::LeaderInfo { epoch, capabilities } => {

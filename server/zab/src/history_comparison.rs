@@ -16,7 +16,7 @@ use crate::ensemble::ServerId;
 use crate::vote::StateSummary;
 
 /// A server's part in the comparison of histories.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct HistoryComparison {
     /// Whether this server has `VoteRight::WithAllVoters`.
     pub(crate) is_enabled: bool,

@@ -388,7 +388,7 @@ pub enum FailoverEvent {
 }
 
 /// The number of each [`FailoverEvent`] that can lead to an election, since the process started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct FailoverCounts {
     /// The number of [`FailoverEvent::LeaderSuspected`].
     pub suspected: u64,
@@ -401,7 +401,7 @@ pub struct FailoverCounts {
 }
 
 /// The status of a server as clients and administrators see it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MemberStatus {
     /// The server has no established leader and does not serve clients.
     Looking,

@@ -7,7 +7,7 @@ use crate::failure_timeout::{FailureTimeout, HeartbeatTimer};
 use crate::zxid::Millis;
 
 /// A learner's view of its leader's liveness.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct LeaderMonitor {
     pub(crate) timer: HeartbeatTimer,
     /// The number of intervals that have ended since the last contact with the leader.

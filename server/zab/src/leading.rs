@@ -30,7 +30,7 @@ use crate::vote::{StateSummary, Vote};
 use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
 
 /// The stage of a leader in establishing its epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     /// Waiting for a quorum of FOLLOWERINFO.
     Gathering,
@@ -47,7 +47,7 @@ enum Stage {
 }
 
 /// A leadership transfer that waits for the outstanding proposals.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct PendingTransfer {
     /// The deadline for committing the outstanding proposals.
     until: Millis,
@@ -55,7 +55,7 @@ struct PendingTransfer {
 }
 
 /// The role of a prospective or established leader.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Leading {
     learners: Learners,
     discovery: Discovery,
@@ -391,6 +391,11 @@ impl Leading {
                 }
                 Stage::Synchronizing { save } => {
                     self.synchronize_promised(server, now, outputs);
+                    #[cfg(test)]
+                    let save = match crate::checker::Bug::CountsOwnEpochEarly.is_injected() {
+                        true => SaveId::default(),
+                        false => save,
+                    };
                     if self.learners.is_synced_quorum(server, server.saved(save).is_some()) {
                         self.establish(server, now, outputs);
                     }

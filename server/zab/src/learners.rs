@@ -19,7 +19,7 @@ use crate::server::{Server, close, send, send_in_run};
 use crate::zxid::{Millis, Zxid};
 
 /// The learners and other quorum connections of a leader.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Learners {
     by_id: BTreeMap<ServerId, Progress>,
     by_link: BTreeMap<LinkId, ServerId>,
@@ -202,6 +202,10 @@ impl Learners {
 
     /// Returns the newest zxid that a quorum has on disk. `own` is this server's durable zxid.
     pub(crate) fn quorum_acked(&mut self, server: &Server, own: Durable<Zxid>) -> Zxid {
+        #[cfg(test)]
+        if crate::checker::Bug::CommitsWithoutQuorum.is_injected() {
+            return own.get();
+        }
         let synced =
             self.by_id.values().filter(|p| p.is_synced() && counts_toward_quorum(server, p));
         self.acked.clear();

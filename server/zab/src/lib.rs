@@ -156,6 +156,9 @@ mod leading;
 
 pub mod quorum_peer;
 
+#[cfg(test)]
+mod checker;
+
 pub use capabilities::{Capabilities, Extensions};
 pub use config::{Config, EPOCH_LENGTH_MAX, Joiners};
 pub use configuration::{Configuration, ConfigurationCodec, Configurations, FixedMembership};

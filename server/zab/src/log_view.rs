@@ -9,6 +9,8 @@
 //! - Each entry is delivered once and in order.
 //! - Transactions that were served to clients are never truncated, except after a forced recovery.
 
+#[cfg(test)]
+mod checker_hooks;
 mod invariants;
 
 use std::collections::VecDeque;
@@ -28,7 +30,7 @@ pub(crate) fn header_of(payload: &Bytes) -> Bytes {
 }
 
 /// One logged transaction.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct LogEntry {
     pub(crate) zxid: Zxid,
     pub(crate) payload: Bytes,
@@ -39,7 +41,7 @@ pub(crate) struct LogEntry {
 
 /// The in-memory view of the log. It holds a window of the newest entries, bounded by `bytes_max`,
 /// and all entries that are not both delivered and durable yet.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct LogView {
     /// The zxid just before the window, if known. Earlier history cannot be served from memory.
     base: Option<Zxid>,
@@ -67,7 +69,7 @@ pub(crate) struct LogView {
 }
 
 /// A change to the history other than an append.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Restore {
     /// All entries after `after` are removed.
     Truncation { after: Zxid },

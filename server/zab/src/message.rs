@@ -27,7 +27,7 @@ pub enum ServerState {
 }
 
 /// Whether the sender of a notification is known to belong to the receiver's ensemble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Affiliation {
     /// The sender or the receiver has no ensemble id.
     Unknown,
@@ -37,7 +37,7 @@ pub enum Affiliation {
 
 /// A server's part in the pre-vote, by which learners find out whether a quorum has lost their
 /// leader. It travels in election messages, where other implementations ignore it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PreVote {
     /// Whether the sender has not heard from its leader within the failure timeout, and could vote
     /// for another one.
@@ -48,7 +48,7 @@ pub struct PreVote {
 
 /// A looking server's own history, for a voter whose database may be an old copy. It travels in
 /// election messages, where other implementations ignore it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HistoryReport {
     /// The sender. A server that dials an outdated address may reach another voter than it expects.
     pub sender: ServerId,
@@ -59,7 +59,7 @@ pub struct HistoryReport {
 }
 
 /// One election message. Only the newest one to each peer matters, so links may drop older ones.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Notification {
     /// The sender's state.
     pub state: ServerState,
@@ -83,7 +83,7 @@ pub struct Notification {
 }
 
 /// A packet between a leader and a learner.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Message {
     /// FOLLOWERINFO or OBSERVERINFO, learner to leader: the learner's id and its last accepted
     /// epoch.

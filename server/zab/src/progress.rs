@@ -7,7 +7,7 @@ use crate::io::LinkId;
 use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The stage of a learner, as its leader sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
     /// The learner has identified itself and waits for LEADERINFO.
     Informed,
@@ -48,7 +48,7 @@ impl Stage {
 }
 
 /// The state of one learner on one link.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
     pub(crate) id: ServerId,
     pub(crate) link: LinkId,

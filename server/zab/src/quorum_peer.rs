@@ -1,6 +1,8 @@
 //! The top-level state machine of one server. It dispatches inputs to the current role and switches
 //! roles.
 
+#[cfg(test)]
+mod checker_hooks;
 mod failover;
 mod handshake;
 mod invariants;
@@ -26,6 +28,7 @@ use crate::zxid::{Epochs, Millis, Zxid};
 /// The Zab state machine of one server. The crate documentation describes the protocol, and
 /// [`crate::io`] the contract with the caller.
 #[derive(Debug)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub struct QuorumPeer {
     server: Server,
     role: Role,
@@ -33,7 +36,7 @@ pub struct QuorumPeer {
 
 /// The current role of a peer. A transition consumes the old role, so that none of its state leaks
 /// into the next.
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 enum Role {
     Standalone,
     Looking(Looking),

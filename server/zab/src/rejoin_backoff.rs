@@ -18,7 +18,7 @@ const FAILED_MS: (u64, u64) = (100, 5_000);
 const REFUSED_MS: (u64, u64) = (1_000, 60_000);
 
 /// Why a learner left a leader before it served.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Cause {
     /// The link broke, or a packet was invalid. With another epoch or another end of the learner's
     /// log, the next failure is not a repetition.
@@ -27,7 +27,7 @@ pub(crate) enum Cause {
     Refused(Affiliation),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 struct Delay {
     cause: Cause,
     for_ms: u64,
@@ -35,7 +35,7 @@ struct Delay {
 }
 
 /// The delay of each leader since this server last served.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct RejoinBackoff(BTreeMap<ServerId, Delay>);
 
 impl RejoinBackoff {

@@ -7,7 +7,7 @@
 use crate::zxid::Zxid;
 
 /// The type of the packets in a [`Run`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RunKind {
     /// ACK packets.
     Ack,
@@ -16,7 +16,7 @@ pub enum RunKind {
 }
 
 /// Packets of one type whose zxids are consecutive and belong to one epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Run {
     kind: RunKind,
     first: Zxid,

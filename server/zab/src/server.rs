@@ -1,6 +1,8 @@
 //! The state that a peer keeps across roles: its settings, epochs, log and election round.
 
 mod affiliation;
+#[cfg(test)]
+mod checker_hooks;
 mod invariants;
 mod last_change;
 mod vote_right;
@@ -43,7 +45,7 @@ const RESPONSE_INTERVAL_MS: u64 = 200;
 /// The sequence number of an epoch save, counted from 1. It distinguishes two saves of the same
 /// epochs. That matters because the earlier confirmation does not cover the history written before
 /// the later save.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SaveId(u64);
 
 /// The role that a peer switches to.
@@ -61,6 +63,7 @@ pub(crate) enum Transition {
 
 /// The state that all roles of a peer share.
 #[derive(Debug)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(crate) struct Server {
     pub(crate) config: Config,
     pub(crate) log: LogView,
@@ -541,7 +544,7 @@ impl Server {
 }
 
 /// The cause of a leadership transfer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TransferTrigger {
     /// `Input::HandOff` requested the transfer, so `Output::HandedOff` must follow.
     HandOffInput,
@@ -549,7 +552,7 @@ pub(crate) enum TransferTrigger {
     Internal,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 struct PendingHandOff {
     until: Millis,
     trigger: TransferTrigger,

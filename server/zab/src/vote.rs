@@ -30,7 +30,7 @@ pub enum VoteRight {
 
 /// A summary of a history: the last adopted epoch and the last zxid. A greater summary is a better
 /// history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StateSummary {
     /// The `currentEpoch`.
     pub current: Epoch,
@@ -45,6 +45,10 @@ impl StateSummary {
     /// An Apache ZooKeeper server that led an epoch without any writes reports `epoch:0` as its
     /// last zxid. Every server that adopted that epoch has the same history, so it is not ahead.
     pub(crate) fn is_ahead_of(self, leader: Self) -> bool {
+        #[cfg(test)]
+        if crate::checker::Bug::ComparesOnlyZxids.is_injected() {
+            return self.last > leader.last;
+        }
         if self.last.counter() == 0 && self.last.epoch() <= leader.current {
             return self.current > leader.current;
         }

@@ -7,7 +7,9 @@
 use std::fmt;
 
 /// An instant on the caller's monotonic clock, in milliseconds. Only differences are meaningful.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+// The exhaustive check hashes the age of an instant instead.
+#[cfg_attr(not(test), derive(Hash))]
 pub struct Millis(pub u64);
 
 impl Millis {

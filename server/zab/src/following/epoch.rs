@@ -41,6 +41,11 @@ impl Following {
         } else {
             (server.last_save(), PromiseCounts::No)
         };
+        #[cfg(test)]
+        let promise_counts = match crate::checker::Bug::CountsSecondPromise.is_injected() {
+            true if current < epoch => PromiseCounts::Yes,
+            _ => promise_counts,
+        };
         self.stage = Stage::Promising { save, promise_counts };
         self.advance_stage(server, outputs);
         Ok(())
@@ -66,6 +71,10 @@ impl Following {
         let buffered = std::mem::take(buffered);
         let epochs = Epochs { current: epoch, ..server.epochs };
         let save = server.save_epochs(epochs, outputs);
+        #[cfg(test)]
+        if crate::checker::Bug::AcksNewLeaderEarly.is_injected() {
+            crate::server::send(self.link, crate::Message::Ack { zxid: epoch.start() }, outputs);
+        }
         self.stage = Stage::Adopting { save, buffered, up_to_date: UpToDate::Awaited };
         Ok(())
     }

@@ -161,6 +161,11 @@ impl Leading {
         }
         if let Some(current) = current {
             let theirs = StateSummary { current, last };
+            #[cfg(test)]
+            let theirs = match crate::checker::Bug::AcceptsLearnerAhead.is_injected() {
+                true => self.summary,
+                false => theirs,
+            };
             if current > self.epoch
                 || (self.stage == Stage::AwaitingPromises && theirs.is_ahead_of(self.summary))
             {
