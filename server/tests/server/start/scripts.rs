@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
+use std::process::Command;
 
 use jute::OpCode;
 use jute::request::PathRequest;
@@ -20,6 +21,14 @@ use super::tls_fixture::{Fixture, secure_port};
 const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
 const REQUIRE_SASL: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
+
+/// Returns a command that inherits only `PATH`. The scripts and the server take settings from the
+/// environment.
+fn clean_command(program: &str) -> Command {
+    let mut command = process::command(program);
+    command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    command
+}
 
 /// An unpacked archive with a directory `conf`. Dropping it stops its server.
 pub(super) struct Installation(pub(super) TempDir);
@@ -50,9 +59,7 @@ impl Installation {
 
     /// Returns whether the command succeeded, and its output.
     pub(super) fn run(&self, command: &str) -> (bool, String) {
-        let mut bash = process::command("bash");
-        // The script and the server take settings from the environment.
-        bash.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        let mut bash = clean_command("bash");
         let output = bash.arg(self.0.path().join("bin/zkServer.sh")).arg(command).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.success(), text)
@@ -103,7 +110,7 @@ fn security_setting_in_java_env_stops_the_binary_and_applies_with_the_script() {
 fn missing_data_directory_gets_the_code_that_stops_the_systemd_unit() {
     let installation = Installation::new("dataDir=\n", "");
     for (socket, code) in [("", 1), ("/run/notify", 2)] {
-        let mut bash = process::command("bash");
+        let mut bash = clean_command("bash");
         bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("start-foreground");
         assert_eq!(bash.env("NOTIFY_SOCKET", socket).output().unwrap().status.code(), Some(code));
     }
@@ -117,7 +124,7 @@ fn assert_login_is_required() {
 
 /// Starts a server with `start-foreground`, and waits for the last of its lines.
 fn start_in_foreground(installation: &Installation) -> Process {
-    let mut bash = process::command("bash");
+    let mut bash = clean_command("bash");
     bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("start-foreground");
     let server = Process::start(bash, &installation.0.path().join("log")).unwrap();
     server.wait_for_line(&["ZooKeeper audit is disabled."]).unwrap();
@@ -156,7 +163,7 @@ pub(super) fn start_jvm(installation: &Installation, flags: &str, variable: &str
         "mkdir -p data; echo $$ > data/zookeeper_server.pid; {variable} exec -a java bash -c \
          'echo running; while sleep 0.1; do :; done' {flags} org.apache.zookeeper.Main old/zoo.cfg"
     );
-    let mut bash = process::command("bash");
+    let mut bash = clean_command("bash");
     bash.args(["-c", &script]).current_dir(installation.0.path());
     let jvm = Process::start(bash, &installation.0.path().join("log")).unwrap();
     jvm.wait_for_line(&["running"]).unwrap();
@@ -211,7 +218,7 @@ fn shell_options_of_a_sourced_file_do_not_end_the_script() {
     installation.write("conf/zookeeper-env.sh", "set -Ceuo pipefail\nbin=/none\nshift");
     installation.expect("start", true, "STARTED");
     installation.expect("stop", true, "STOPPED");
-    let mut bash = process::command("bash");
+    let mut bash = clean_command("bash");
     let status = bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("status").output();
     assert_eq!(status.unwrap().stdout, b"Error contacting service. It is probably not running.\n");
     installation.write("conf/zookeeper-env.sh", "set -e\nfalse");
@@ -280,7 +287,7 @@ fn standard_output_has_the_lines_for_which_testcontainers_waits() {
 #[test]
 fn cleanup_accepts_the_arguments_of_cron_jobs() {
     let run = |arguments: &str| {
-        let mut bash = process::command("bash");
+        let mut bash = clean_command("bash");
         bash.arg(format!("{SCRIPTS}/zkCleanup.sh")).args(arguments.split_whitespace());
         bash.output().unwrap().status.success()
     };
@@ -373,7 +380,7 @@ fn scripts_run_with_sh() {
     let server = installation.0.path().join("bin/zkServer.sh").display().to_string();
     for shell in [&["sh"][..], &["bash", "--posix"]] {
         for words in [[&server, "version"], [&format!("{SCRIPTS}/zkCleanup.sh"), "3"]] {
-            let output = process::command(shell[0]).args(&shell[1..]).args(words).output().unwrap();
+            let output = clean_command(shell[0]).args(&shell[1..]).args(words).output().unwrap();
             assert!(output.status.success(), "{shell:?}: {output:?}");
         }
     }
