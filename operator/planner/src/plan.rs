@@ -150,17 +150,13 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
 /// Returns the plan before its final check.
 fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
-    let mut desired = auto_zones::resolved(desired, inventory);
-    add_problems(&mut desired, inventory, clock.now);
-    desired.classes = existing_volumes::class_change(&desired, inventory);
-    let mut builder = PlanBuilder::default();
+    let (mut builder, now) = (PlanBuilder::default(), clock.now);
+    let mut desired = with_zones_and_problems(desired, inventory, now);
     let Some(state) = plan_bootstrap(&desired, inventory, &mut builder) else {
         let (_, memory) = memory.observe(&desired, &[], None, clock.uptime);
         return plan_without_ensemble(&desired, inventory, builder, memory, clock);
     };
-    existing_volumes::keep_existing_storage(&mut desired, inventory, &mut builder);
-    desired.counts = desired.counts_for(&state.ensemble);
-    standby_record::add_secrets(&mut desired, state.standby.as_ref());
+    fit_to_ensemble(&mut desired, &state, inventory, &mut builder);
     let (Observed { mut servers, observers, sites, view, past }, mut memory) =
         observe(&desired, &state, inventory, memory, clock);
     let (ensemble, all) = (&state.ensemble, [&servers[..], &observers].concat());
@@ -171,8 +167,7 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
     bootstrap::complete(&desired, &state, view.leader_view(), &last_good, inventory, &mut builder);
     let desired = &last_good.with_defaults(desired, inventory);
     let inventory = &*revisions::with_asked(inventory, desired);
-    let tls =
-        TlsState::assess(desired, inventory, (&servers, &all, &sites), &mut last_good, clock.now);
+    let tls = TlsState::assess(desired, inventory, (&servers, &all, &sites), &mut last_good, now);
     let target = last_good.target_revision(desired, ensemble, inventory, &servers, tls.stage);
     let Some(target) = &target else {
         return plan_without_ensemble(desired, inventory, builder, memory, clock);
@@ -199,12 +194,10 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
         ages: &past.ages,
         leader_refusal: memory.leader_refusal,
         is_job_refused: memory.is_job_refused,
-        closed: window::closed(&desired.rollout, clock.now),
-        now: clock.now,
+        closed: window::closed(&desired.rollout, now),
+        now,
     };
-    let rollout = rollout::assess(&context);
-    let volumes = next_steps(&context, &rollout, &mut builder);
-    report_pod_problems(&context, &mut memory, clock, &mut builder);
+    let (rollout, volumes) = decide(&context, &mut memory, clock, &mut builder);
     Plan {
         requeue_after: requeue_delay(&context, &builder),
         steps: builder.steps,
@@ -230,15 +223,31 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
     }
 }
 
-/// Adds the problem and the warnings that reading the spec does not show.
-fn add_problems(desired: &mut Desired, inventory: &Inventory, now: Timestamp) {
+/// Returns `desired` with the zones that the operator chooses, and with the problem and the
+/// warnings that reading the spec does not show.
+fn with_zones_and_problems(desired: &Desired, inventory: &Inventory, now: Timestamp) -> Desired {
+    let mut desired = auto_zones::resolved(desired, inventory);
     desired.problem = (desired.problem.clone())
         .or_else(|| window::problem(&desired.rollout, now))
-        .or_else(|| pods::problem(desired))
-        .or_else(|| tls_stages::problem(desired, inventory))
-        .or_else(|| site::problem(desired, inventory));
-    spec_check::add_mistakes(desired, inventory);
-    auto_zones::add_warnings(desired, inventory);
+        .or_else(|| pods::problem(&desired))
+        .or_else(|| tls_stages::problem(&desired, inventory))
+        .or_else(|| site::problem(&desired, inventory));
+    spec_check::add_mistakes(&mut desired, inventory);
+    auto_zones::add_warnings(&mut desired, inventory);
+    desired.classes = existing_volumes::class_change(&desired, inventory);
+    desired
+}
+
+/// Replaces the parts of `desired` that the existing ensemble determines.
+fn fit_to_ensemble(
+    desired: &mut Desired,
+    state: &bootstrap::BootstrapState,
+    inventory: &Inventory,
+    builder: &mut PlanBuilder,
+) {
+    existing_volumes::keep_existing_storage(desired, inventory, builder);
+    desired.counts = desired.counts_for(&state.ensemble);
+    standby_record::add_secrets(desired, state.standby.as_ref());
 }
 
 /// The servers, and what this and earlier samples say about them.
@@ -296,15 +305,19 @@ fn plan_bootstrap(
     bootstrap::plan(desired, inventory, builder).filter(|it| may_bootstrap || it.formed)
 }
 
-/// Remembers the problems of all pods, and reports those that have lasted.
-fn report_pod_problems(
+/// Plans the steps and the waits. It also remembers the problems of all pods, and reports those
+/// that have lasted.
+fn decide(
     context: &PlanContext<'_>,
     memory: &mut Memory,
     clock: Clock,
     builder: &mut PlanBuilder,
-) {
+) -> (RolloutState, volumes::Resize) {
+    let rollout = rollout::assess(context);
+    let volumes = next_steps(context, &rollout, builder);
     memory.pod_problems = memory.pod_problems.observe(context.inventory, clock.uptime);
     stalled::report(context, &memory.pod_problems, builder);
+    (rollout, volumes)
 }
 
 /// Reports unknown voters and an invalid spec.

@@ -14,6 +14,7 @@ use planner::model::quorum::ServerId;
 use planner::names::{DYNAMIC_CFG_KEY, ZOO_CFG_KEY};
 use planner::objects::config_map;
 use planner::observed::server_report::{ServerReport, WaitReason};
+use planner::plan::gate::Permit;
 use planner::plan::step::{
     Leader, LeaderLocation, LeaderTransfer, ObserverChange, Reconfiguration,
 };
@@ -238,7 +239,7 @@ fn leadership_transfers_to_the_named_voter() {
     let leader = reports.into_iter().find(is_in_sync).unwrap();
     let next = ServerId(if leader.id == ServerId(1) { 2 } else { 1 });
     let transfer = LeaderTransfer {
-        cause: "as the test requests",
+        permit: Permit::UNNEEDED_POD,
         leader: any_leader(),
         version: leader.configuration,
         next,

@@ -284,7 +284,7 @@ async fn unanswered_read_does_not_affect_other_observations() {
     };
     let desired = planner::model::desired::Desired::read(&cluster, &settings);
     let inventory = collect(&client, &desired, Default::default()).await;
-    assert!(inventory.group.volumes.unwrap_err().0.contains("did not respond"));
+    assert!(inventory.group.volumes.unwrap_err().to_string().contains("did not respond"));
     assert_eq!(inventory.bootstrap, Ok(None));
 }
 
