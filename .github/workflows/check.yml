@@ -40,6 +40,8 @@ jobs:
       - run: make check
 
   macos:
+    # The packages are for Linux, so a release does not wait for this job.
+    if: github.ref_type != 'tag'
     runs-on: macos-15
     timeout-minutes: 60
     steps:
