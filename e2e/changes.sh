@@ -21,7 +21,7 @@ paths_of() { # STAGE
     examples) echo "server/client server/jute" ;;
     simulator) echo "$server_core server/relay server/sim server/testkit" ;;
     histories) echo "operator/planner server/api server/shell" ;;
-    chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar docs/examples docs/monitoring.md docs/runbooks" ;;
+    chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar e2e/check-install e2e/demo *Dockerfile docs/examples docs/monitoring.md docs/runbooks" ;;
     interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/data docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     disks) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/disks*" ;;
     s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;

@@ -363,6 +363,7 @@ stage_chart() { # lint and render the Helm chart, upgrade it from each release, 
   e2e/check-chart-upgrades
   e2e/check-ensemble-chart
   e2e/check-sidecar
+  e2e/check-install
   e2e/monitoring/check.py
 }
 stage_interop_short() { # a mixed ensemble with Apache ZooKeeper, its data files, its Java client and kazoo
