@@ -6,7 +6,6 @@ use super::bench::{BackupBench, VALUE_BYTES};
 use super::latency::LOAD;
 use super::results::{Results, ServerResults};
 use crate::page::cells::{median_time, spread};
-use crate::statistics::{median, range};
 
 const HEADING: &str = "\n## Backup and restore\n";
 
@@ -27,11 +26,6 @@ pub fn section(bench: &BackupBench, results: &Results) -> String {
         format!("Writes at risk | {} | –", seconds(*at_risk)),
         format!("p99 without a backup | {}", both(|it| with_range(&it.latency.p99_without_ms))),
         format!("p99 during backups | {}", both(|it| with_range(&it.latency.p99_during_ms))),
-        format!("p99 during ÷ p99 without, median runs | {}", both(|it| ratio(it, median))),
-        format!(
-            "p99 during ÷ p99 without, best runs | {}",
-            both(|it| ratio(it, |p99| range(p99).0))
-        ),
         format!("One backup | {}", both(|it| median_time(&it.latency.backups_ms))),
         format!("`zab restore` | {} | –", seconds(*restore)),
         format!("Start on the restored data | {}", both(|it| seconds(it.startup))),
@@ -58,8 +52,8 @@ fn method(bench: &BackupBench) -> String {
          killed, and each restore must reach the last zxid that it reported.\n\
          - **Latency:** {sessions} sessions offer {rate} requests per second, with {mix} reads and \
          writes. Each figure is the median of {} runs of {} s, with the lowest and the highest in \
-         parentheses. One backup follows another during a run. If the two ranges overlap widely, \
-         the ratio of the medians shows the noise of the machine and not the cost of a backup.\n\
+         parentheses. One backup follows another during a run. If the two ranges overlap, their \
+         difference is noise.\n\
          - **Backups:** `zab backup create` compresses and stores a snapshot. For Java, `curl` \
          downloads and discards the AdminServer's `snapshot`. The JVM has a heap of 3 GiB.\n\
          - **Restore:** `zab restore --to latest` writes a data directory from a store that is in \
@@ -69,11 +63,6 @@ fn method(bench: &BackupBench) -> String {
         bench.rounds,
         bench.measured.as_secs_f64(),
     )
-}
-
-fn ratio(results: &ServerResults, pick: fn(&[f64]) -> f64) -> String {
-    let latency = &results.latency;
-    format!("{:.2}×", pick(&latency.p99_during_ms) / pick(&latency.p99_without_ms))
 }
 
 fn with_range(times_ms: &[f64]) -> String {

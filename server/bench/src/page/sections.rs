@@ -34,7 +34,8 @@ pub(super) fn limit(results: &Results) -> String {
          responds. As in ZooKeeper, a read waits for the earlier writes of its session. The stub \
          polls instead of sleeping, and has no TLS and no replicas.\n\n\
          Each round runs the stub and then zab-server. A share compares the runs of one round, \
-         which are not those under [One server](#one-server).\n{}",
+         which are not those under [One server](#one-server). Rates vary by about a quarter \
+         between such runs.\n{}",
         table("Load | Stub ops/s | zab's share of that", rows),
     )
 }
