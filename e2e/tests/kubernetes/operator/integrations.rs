@@ -144,6 +144,7 @@ fn flux_waits_for_a_rollout_finds_no_drift_and_fails_when_the_ensemble_stalls() 
 
         // A server with this port and no certificate cannot start.
         values["spec"]["config"] = json!({ "secureClientPort": 2281 });
+        values["spec"]["rollout"]["skipWindowNonce"] = json!("2");
         let error = sync(kubectl, &render(&values)?).err().context("Flux accepted a bad spec")?;
         ensure!(error.to_string().contains("failed early due to stalled resources"), "{error}");
         Ok(())

@@ -119,6 +119,11 @@ pub(super) fn restart(ensemble: &Ensemble, nonce: &str, is_urgent: bool) -> Resu
     let when = match (ensemble.spec.rollout.windows.is_empty(), is_urgent) {
         (true, _) => "",
         (false, false) => " in a maintenance window",
+        // The request would take effect when the spec is corrected, which may be much later.
+        (false, true) if ensemble.shows(Reason::InvalidSpec) => {
+            let problem = format!("cannot restart now. Its status is {}", ensemble.summary());
+            return Err(refusal(ensemble, &problem));
+        }
         (false, true) => {
             spec["rollout"]["skipWindowNonce"] = json!(nonce);
             " now, together with any change that waits for a maintenance window"

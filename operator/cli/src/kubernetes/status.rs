@@ -320,7 +320,11 @@ fn rollout(ensemble: &Ensemble) -> Option<String> {
     let (phase, updated, target) = (rollout.phase, rollout.updated, &rollout.target);
     let all = ensemble.status.members.len();
     let cause = cell(rollout.halted_reason.as_ref().map(|reason| format!(": {reason}")));
-    Some(format!("{phase:?}, {updated} of {all} servers on revision {target}{cause}"))
+    let phase = match (phase, &ensemble.status.next_window_time) {
+        (RolloutPhase::Paused, Some(_)) => "Waiting for a maintenance window".to_owned(),
+        _ => format!("{phase:?}"),
+    };
+    Some(format!("{phase}, {updated} of {all} servers on revision {target}{cause}"))
 }
 
 fn operator_problems(ensemble: &Ensemble, state: Liveness) -> Vec<String> {

@@ -118,6 +118,11 @@ fn restart_waits_for_a_window_unless_it_is_urgent() {
     let outcome = planned.goal.outcome(&waiting);
     assert!(matches!(outcome, Outcome::Scheduled(text) if text.contains("2027-01-16T02:00:00Z")));
     assert_eq!(restart(&waiting, "1", true).unwrap().spec["rollout"]["skipWindowNonce"], "1");
+    let invalid = example(|object| {
+        object["spec"] = waiting.stored_spec.clone();
+        set_condition(object, "Ready", "False", "InvalidSpec");
+    });
+    assert_refused(restart(&invalid, "1", true), "InvalidSpec");
     // An earlier operator has no windows, and its CRD would drop the field.
     assert_eq!(restart(&example(|_| {}), "1", true).unwrap().spec, planned.spec);
 }
