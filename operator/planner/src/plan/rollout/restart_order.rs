@@ -25,8 +25,8 @@ pub fn disruption(context: &PlanContext<'_>, last_good: Option<&str>) -> Disrupt
     if is_new { Disruption::Revision } else { Disruption::Revert }
 }
 
-/// Whether all remaining restarts on a new revision wait for a maintenance window. A rollout that
-/// has a voter down first waits for that voter.
+/// Whether all remaining restarts on a new revision wait for a maintenance window. A rollout first
+/// waits for the voter that it has restarted.
 pub fn waits_for_window(context: &PlanContext<'_>) -> bool {
     let (holds, target) = (context.holds(), context.target_name);
     let mut left = context.servers.iter().filter(|it| {
@@ -35,7 +35,10 @@ pub fn waits_for_window(context: &PlanContext<'_>) -> bool {
     let is_held = |server| holds.check(Disruption::Revision, Some(server)).is_err();
     let is_finishing =
         context.recorded_rollout().is_some_and(|it| it.phase == RolloutPhase::Rolling)
-            && context.servers.iter().any(|server| server.has_vote && !server.is_up());
+            && context
+                .servers
+                .iter()
+                .any(|it| it.has_vote && !it.is_up() && !it.runs_other_than(target));
     left.next().is_some_and(is_held) && left.all(is_held) && !is_finishing
 }
 
