@@ -305,7 +305,20 @@ impl Step {
     pub fn restart(&self) -> Option<&Restart> {
         match self {
             Self::Evict(restart) | Self::ReplaceIdle { restart, .. } => Some(restart),
-            _ => None,
+            Self::Create(_)
+            | Self::CheckAdmission(_)
+            | Self::Apply(_)
+            | Self::Replace { .. }
+            | Self::Delete { .. }
+            | Self::Orphan { .. }
+            | Self::Patch { .. }
+            | Self::GeneratePassword(_)
+            | Self::WriteCertificates(_)
+            | Self::Reconfigure(_)
+            | Self::ChangeObservers(_)
+            | Self::TransferLeadership(_)
+            | Self::QuorumWrite(_)
+            | Self::WriteShared(_) => None,
         }
     }
 
