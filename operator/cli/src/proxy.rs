@@ -22,6 +22,9 @@ const LOG_FILTER: &str = "warn,proxy=info,zab_cli=info";
 /// a minute to update a mounted Secret, so this adds little.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How often a stopping proxy checks whether its clients have left.
+const SHUTDOWN_INTERVAL: Duration = Duration::from_millis(20);
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Command {
     /// The address for the application's clients
@@ -40,6 +43,9 @@ pub(crate) struct Command {
     /// The size of the largest request. The servers also apply their jute.maxbuffer
     #[arg(long, value_name = "BYTES", default_value_t = Settings::default().request_bytes_max)]
     max_request_bytes: usize,
+    /// How long the proxy still serves its clients after SIGTERM or Ctrl-C
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    shutdown_seconds: u64,
 }
 
 impl Command {
@@ -75,13 +81,22 @@ impl Command {
         if let Err(problems) = runtime.block_on(proxy.check_servers()) {
             tracing::warn!("no server serves clients yet: {}", problems.trim().replace('\n', "; "));
         }
+        let limit = Duration::from_secs(self.shutdown_seconds);
         // Finding the servers again would forward more ports.
         if !invocation.is_on_kubernetes() {
             password::stop_prompting();
             let options = invocation.connection.clone().with_environment()?;
+            let proxy = proxy.clone();
             std::thread::spawn(move || self.reload(&options, &proxy));
         }
         runtime.block_on(stop);
+        let stop = service::stop_signal(&runtime)?;
+        runtime.block_on(async {
+            tokio::select! {
+                _ = tokio::time::timeout(limit, wait_for_clients(&proxy)) => {}
+                () = stop => {}
+            }
+        });
         Ok(())
     }
 
@@ -143,5 +158,17 @@ impl Command {
             server == self.listen
                 || is_wildcard && server.ip().is_loopback() && server.port() == self.listen.port()
         })
+    }
+}
+
+/// Waits until all clients have left. An application that got the same signal still has to finish
+/// its writes and to close its session, which releases its locks.
+async fn wait_for_clients(proxy: &Proxy) {
+    let clients = proxy.stats().connections;
+    if clients > 0 {
+        tracing::info!(clients, "stopping when the clients have left, or at a second signal");
+    }
+    while proxy.stats().connections > 0 {
+        tokio::time::sleep(SHUTDOWN_INTERVAL).await;
     }
 }

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use bytes::BytesMut;
 use jute::OpCode;
 use jute::request::{ReadRequest, SetDataRequest};
+use rustix::process::Signal;
 use testkit::frames;
 use testkit::pki::Authority;
 use testkit::process::TIMEOUT;
@@ -163,5 +164,27 @@ fn options_that_would_mislead_or_share_a_login_are_refused() {
         let error =
             run(command.args(options.split(' ')).env("ZABCLI_PASSWORD", "b"), b"").failure(2);
         assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn sigterm_waits_for_the_clients_or_a_second_signal_or_the_limit() {
+    let server = Server::start("");
+    for end in ["clients", "signal", "limit"] {
+        let limit = format!("--shutdown-seconds={}", if end == "limit" { 0 } else { 3_600 });
+        let mut proxy = Proxy::start(&["--server", &server.address, &limit]);
+        let mut client = proxy.connect();
+        proxy.process.signal(Signal::TERM).unwrap();
+        if end != "limit" {
+            proxy.process.wait_for_line(&["stopping when the clients have left"]).unwrap();
+            let write = SetDataRequest { path: "/".into(), data: None, version: -1 };
+            assert_eq!(client.call(OpCode::SetData, &write).unwrap().err, 0);
+        }
+        match end {
+            "clients" => client.close().unwrap(),
+            "signal" => proxy.process.signal(Signal::INT).unwrap(),
+            _ => {}
+        }
+        assert!(proxy.process.wait_for_exit(TIMEOUT).unwrap().success(), "{end}");
     }
 }
