@@ -1,15 +1,24 @@
 //! What the commands that keep running share: their log, their ports and their stop signals.
 
+use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
 use std::net::{Ipv6Addr, SocketAddr};
 
 use anyhow::{Context as _, Result};
+use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinHandle;
 use tracing_subscriber::EnvFilter;
+
+/// The most HTTP connections at a time, as on a server. Probes and scrapers need only a few.
+const HTTP_CONNECTIONS_MAX: usize = 32;
 
 /// Logs to standard error. `RUST_LOG` replaces `filter`.
 pub(crate) fn start_logging(filter: &str, is_json: bool) {
@@ -37,6 +46,28 @@ pub(crate) fn stop_signal(runtime: &Handle) -> Result<impl Future<Output = ()> +
 
 pub(crate) fn listen(address: SocketAddr, runtime: &Handle) -> Result<TcpListener> {
     runtime.block_on(bind(address)).with_context(|| format!("cannot listen on {address}"))
+}
+
+/// Serves `router` in the background. At the limit, a new connection closes the oldest one, so that
+/// idle connections cannot make a probe fail.
+pub(crate) fn serve_http(address: SocketAddr, router: Router, runtime: &Handle) -> Result<()> {
+    let mut listener = listen(address, runtime)?;
+    runtime.spawn(async move {
+        let mut open = VecDeque::<JoinHandle<_>>::new();
+        loop {
+            let (socket, _) = axum::serve::Listener::accept(&mut listener).await;
+            open.retain(|task| !task.is_finished());
+            if open.len() >= HTTP_CONNECTIONS_MAX
+                && let Some(oldest) = open.pop_front()
+            {
+                oldest.abort();
+            }
+            let service = TowerToHyperService::new(router.clone());
+            let connection = http1::Builder::new().serve_connection(TokioIo::new(socket), service);
+            open.push_back(tokio::spawn(connection));
+        }
+    });
+    Ok(())
 }
 
 /// As in the server, `0.0.0.0` means all IPv4 and IPv6 addresses, because a cluster may be

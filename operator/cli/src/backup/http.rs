@@ -11,7 +11,7 @@ use axum::routing::get;
 use tokio::runtime::Handle;
 
 use super::metrics;
-use crate::service::{listen, respond};
+use crate::service::{respond, serve_http};
 
 /// Serves the endpoints on the runtime's thread, so that compression never delays a probe.
 pub(super) fn serve(address: SocketAddr, monitor: Monitor, runtime: &Handle) -> Result<()> {
@@ -20,8 +20,7 @@ pub(super) fn serve(address: SocketAddr, monitor: Monitor, runtime: &Handle) -> 
         .route("/status", get(status))
         .route("/metrics", get(render_metrics))
         .with_state(monitor);
-    runtime.spawn(axum::serve(listen(address, runtime)?, router).into_future());
-    Ok(())
+    serve_http(address, router, runtime)
 }
 
 async fn status(State(monitor): State<Monitor>) -> Response {

@@ -21,8 +21,7 @@ pub(super) fn serve(address: SocketAddr, proxy: Arc<Proxy>, runtime: &Handle) ->
         .route("/readyz", get(readiness))
         .route("/metrics", get(metrics))
         .with_state(proxy);
-    runtime.spawn(axum::serve(service::listen(address, runtime)?, router).into_future());
-    Ok(())
+    service::serve_http(address, router, runtime)
 }
 
 async fn readiness(State(proxy): State<Arc<Proxy>>) -> (StatusCode, String) {

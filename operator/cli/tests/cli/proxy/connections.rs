@@ -188,3 +188,11 @@ fn sigterm_waits_for_the_clients_or_a_second_signal_or_the_limit() {
         assert!(proxy.process.wait_for_exit(TIMEOUT).unwrap().success(), "{end}");
     }
 }
+
+#[test]
+fn http_connection_beyond_the_limit_closes_the_oldest() {
+    let proxy = Proxy::before(&[Server::start("")]);
+    let [oldest, _others @ ..] = [(); 32].map(|()| RawClient::dial(proxy.http, TIMEOUT).unwrap());
+    assert!(proxy.get("/livez").contains(" 200 "));
+    assert_eq!(oldest.wait_until_closed().unwrap(), 0);
+}

@@ -14,7 +14,7 @@ pub(super) const SESSION_TIMEOUT_MS: i32 = 60_000;
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     pub(super) process: Process,
-    http: SocketAddr,
+    pub(super) http: SocketAddr,
     _directory: TempDir,
 }
 
