@@ -71,12 +71,6 @@ impl Command {
         }
         let connect_string = format!("{address}{}", endpoint.chroot);
         tracing::info!(servers, connect_string, "the proxy is listening");
-        if !endpoint.chroot.is_empty() {
-            tracing::warn!(
-                "the proxy changes no paths, so the clients' connect string must end with {}",
-                endpoint.chroot
-            );
-        }
         // This also resolves every name, for a move while DNS is down.
         if let Err(problems) = runtime.block_on(proxy.check_servers()) {
             tracing::warn!("no server serves clients yet: {}", problems.trim().replace('\n', "; "));

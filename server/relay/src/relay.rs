@@ -241,6 +241,8 @@ impl Relay {
     /// Handles a failed dial, or the end of the server's input. A failed write is neither, because
     /// a `GoAway` may still be unread.
     pub fn on_server_closed(&mut self, now_ms: u64, why: &str) {
+        self.search.has_silent_close |=
+            matches!(&self.state, State::Handshaking { handshake, .. } if !handshake.has_session());
         let failure = match self.state {
             State::Accepting(_) | State::Waiting { .. } | State::Closed => return,
             State::Dialing { .. } | State::Handshaking { .. } => Reason::NoServer.because(why),

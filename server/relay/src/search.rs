@@ -24,6 +24,11 @@ const PAUSE_MS_MAX: u64 = 200;
 /// The number of refusals that end a search. During a rollout, the next server may differ.
 const REFUSALS_MAX: u32 = 3;
 
+/// The causes for which a server closes a connection without a response. It does not name one.
+const SILENT_CLOSE: &str = "A server closed the connection without a response, so it has no \
+    leader, is behind, is stopping, or has reached maxClientCnxns. That limit counts all clients \
+    of this proxy together";
+
 #[derive(Debug, Default)]
 pub(crate) struct Search {
     pub(crate) started_ms: u64,
@@ -32,6 +37,8 @@ pub(crate) struct Search {
     pub(crate) dial_ms: u64,
     /// The time that it then has to get the session.
     pub(crate) handshake_ms: u64,
+    /// Whether a server has accepted a connection, and closed it before its connect response.
+    pub(crate) has_silent_close: bool,
     pause_ms: u64,
     refusals: u32,
 }
@@ -48,6 +55,7 @@ impl Search {
             deadline_ms: now_ms + if session.is_moving() { move_ms } else { connect_timeout_ms },
             dial_ms: DIAL_MS,
             handshake_ms: handshake_ms.max(HANDSHAKE_MS_MIN),
+            has_silent_close: false,
             pause_ms: PAUSE_MS_MIN,
             refusals: 0,
         }
@@ -70,6 +78,8 @@ impl Search {
         self.pause_ms = (2 * self.pause_ms).min(PAUSE_MS_MAX);
         if at_ms < self.deadline_ms && self.refusals < REFUSALS_MAX {
             Ok(at_ms)
+        } else if self.has_silent_close && failure.reason == Reason::NoServer {
+            Err(Reason::NoServer.because(format!("{}. {SILENT_CLOSE}", failure.why)))
         } else {
             Err(failure)
         }

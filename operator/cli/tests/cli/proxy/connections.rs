@@ -196,3 +196,22 @@ fn http_connection_beyond_the_limit_closes_the_oldest() {
     assert!(proxy.get("/livez").contains(" 200 "));
     assert_eq!(oldest.wait_until_closed().unwrap(), 0);
 }
+
+#[test]
+fn chroot_is_part_of_the_logged_connect_string_and_causes_no_warning() {
+    let (server, directory) = (Server::start(""), tempfile::tempdir().unwrap());
+    let connect_string = format!("{}/app", server.address);
+    std::fs::write(directory.path().join("connect-string"), connect_string).unwrap();
+    let proxy = Proxy::start(&["--binding", directory.path().to_str().unwrap()]);
+    proxy.connect().close().unwrap();
+    let log = proxy.process.log();
+    assert!(log.contains(&format!("{}/app", proxy.address)) && !log.contains("no paths"), "{log}");
+}
+
+#[test]
+fn server_at_its_limit_for_one_address_is_explained_in_the_log() {
+    let server = Server::start("maxClientCnxns=2");
+    let proxy = Proxy::start(&["--server", &server.address, "--connect-timeout=1s"]);
+    let _served = [(); 3].map(|()| RawClient::connect(proxy.address, 60_000));
+    proxy.process.wait_for_line(&["no_server", "maxClientCnxns"]).unwrap();
+}
