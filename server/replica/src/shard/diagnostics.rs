@@ -93,10 +93,11 @@ impl Shard {
         self.connections.values_mut().for_each(|connection| connection.is_known_writer = false);
     }
 
-    /// Returns the number of connections whose clients never resume a session, as ClickHouse.
+    /// Returns the number of connections whose clients never resume a session, as ClickHouse
+    /// without a proxy.
     #[must_use]
     pub fn unmovable_connections(&self) -> usize {
-        self.connections.values().filter(|it| it.keeper != KeeperUse::None).count()
+        self.connections.values().filter(|it| !self.state.is_movable(it)).count()
     }
 
     /// Closes `count` connections, so that their clients move to other servers. It prefers the
@@ -104,7 +105,7 @@ impl Shard {
     /// and only if it `may_end_sessions`. A proxy first gets its last responses. Returns how many
     /// it has closed.
     pub fn shed(&mut self, count: usize, may_end_sessions: bool) -> usize {
-        let is_movable = |connection: &Connection| connection.keeper == KeeperUse::None;
+        let is_movable = |connection: &Connection| self.state.is_movable(connection);
         let ready = self.connections.values_mut().filter(|it| it.state == ConnectionState::Ready);
         let ready = ready.filter(|it| !self.state.proxies.shed.contains(&it.id));
         let mut chosen = Vec::from_iter(ready.filter(|it| may_end_sessions || is_movable(it)));
@@ -134,6 +135,11 @@ impl Shard {
 }
 
 impl ShardState {
+    /// Whether the session outlives its connection. A proxy resumes even that of ClickHouse.
+    fn is_movable(&self, connection: &Connection) -> bool {
+        connection.keeper == KeeperUse::None || self.proxies.connections.contains(&connection.id)
+    }
+
     /// Reports the client behind a write, unless it was reported with its current users.
     #[inline]
     pub(super) fn note_writer(&mut self, tree: &DataTree, connection: &mut Connection) {

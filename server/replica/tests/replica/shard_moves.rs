@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use bytes::BytesMut;
 use jute::keeper::KeeperRead;
 use jute::moves::{self, GoAway, Message, Watch, WatchType};
-use jute::request::{AuthPacket, RequestHeader, xid};
+use jute::request::{AuthPacket, ReadRequest, RequestHeader, xid};
 use jute::txn::{Txn, TxnHeader};
 use jute::{Decode as _, Encode, OpCode};
 use replica::shard::{Limits, Micros, SharedUsage};
@@ -225,6 +225,16 @@ fn watch_on_the_data_of_children_fires_in_place_of_moving() {
     assert_eq!(it.run(9).len(), 1);
     it.core(ShardOutput::Draining);
     assert_eq!(it.run(9), ["event -1", "GoAway 1"]);
+}
+
+#[test]
+fn clickhouse_is_rebalanced_only_behind_a_proxy() {
+    for (mut it, movable) in [(Fixture::direct(GLOBAL), 0), (Fixture::proxied(GLOBAL), 1)] {
+        let read = ReadRequest { path: "/keeper/feature_flags".into(), watch: false };
+        it.request(1, OpCode::GetData.code(), &read);
+        assert_eq!(it.shard.unmovable_connections(), 1 - movable);
+        assert_eq!(it.shard.shed(1, false), movable);
+    }
 }
 
 #[test]
