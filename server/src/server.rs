@@ -71,6 +71,8 @@ use volume_check::VolumeTask;
 const DRAIN_STEP: Duration = Duration::from_millis(20);
 /// The time that clients have to get their last responses during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a proxy, whose client is disconnected unless it gets all of them.
+const PROXY_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time without connection attempts after which the server exits. A client that is sent here
 /// later has to wait for a timeout. DNS and load balancers take about a second to update.
 const QUIET: Duration = Duration::from_secs(1);
@@ -492,8 +494,9 @@ async fn shut_down_gracefully(core: &CoreHandle, gate: &AcceptGate, slots: &Conn
     while !slots.is_empty() && core.inspect(replica::Replica::is_holding) == Some(true) {
         tokio::time::sleep(DRAIN_STEP).await;
     }
-    let drained = Instant::now() + DRAIN_STEP * replica::shard::DRAIN_STEPS as u32 + DRAIN_TIMEOUT;
-    while !slots.is_empty() && Instant::now() < drained {
+    let last_step = Instant::now() + DRAIN_STEP * replica::shard::DRAIN_STEPS as u32;
+    let timeout = || if slots.has_proxy() { PROXY_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
+    while !slots.is_empty() && Instant::now() < last_step + timeout() {
         core.drain_clients();
         tokio::time::sleep(DRAIN_STEP).await;
     }

@@ -1,4 +1,7 @@
-//! `zab proxy` before Apache ZooKeeper, which cannot move a session.
+//! `zab proxy` before ensembles whose servers stop, pause or are replaced.
+
+use std::thread::{scope, sleep};
+use std::time::Duration;
 
 use ::proxy::Reason;
 use e2e::local::ensemble::Ensemble;
@@ -6,7 +9,7 @@ use e2e::local::proxy::LocalProxy;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
 use jute::OpCode;
-use jute::request::SetDataRequest;
+use jute::request::{ReadRequest, SetDataRequest};
 use testkit::raw_client::RawClient;
 
 /// The default tick allows a session that outlasts the start of a JVM. With secret passwords, the
@@ -38,4 +41,44 @@ fn session_that_leaves_or_reaches_apache_zookeeper_reconnects_as_without_a_proxy
     }
     let stats = proxy.stats();
     assert_eq!((stats.moves, stats.closes), (0, [(Reason::UnsupportedServer, 2)].into()));
+}
+
+/// Starts three servers, and a proxy for them.
+fn start(name: &str) -> (Ensemble, LocalProxy) {
+    let mut ensemble = Ensemble::configured(name, &[Zab; 3], ZOO_CONFIG).unwrap();
+    ensemble.serve(&[1, 2, 3]).unwrap();
+    ensemble.wait_until_healthy(&[1, 2, 3], TIMEOUT).unwrap();
+    let proxy = LocalProxy::start(&ensemble.addresses(&[1, 2, 3])).unwrap();
+    (ensemble, proxy)
+}
+
+fn connect(proxy: &LocalProxy) -> RawClient {
+    RawClient::connect(proxy.address.parse().unwrap(), 40_000).unwrap()
+}
+
+/// Returns the server that has created the session of `client`.
+fn first_server(client: &RawClient) -> u8 {
+    client.session().id.to_be_bytes()[0]
+}
+
+#[test]
+fn client_that_pauses_in_a_large_read_during_a_drain_moves() {
+    let (mut ensemble, proxy) = start("proxy-slow-reader");
+    let (mut client, data) = (connect(&proxy), vec![7; 1_000_000]);
+    let large = SetDataRequest { path: "/".into(), data: Some(&data), version: -1 };
+    assert_eq!(client.call(OpCode::SetData, &large).unwrap().err, 0);
+    let read = ReadRequest { path: "/".into(), watch: false };
+    let xids = [(); 30].map(|()| client.send(OpCode::GetData, &read).unwrap());
+    let server = first_server(&client);
+    scope(|scope| {
+        // The responses first fill the sockets' buffers.
+        sleep(Duration::from_secs(1));
+        scope.spawn(|| ensemble.terminate(server).unwrap());
+        sleep(Duration::from_secs(5));
+        for xid in xids {
+            assert!(client.receive(xid).unwrap().body[4..].starts_with(&data));
+        }
+    });
+    write(&mut client);
+    assert_eq!(proxy.stats().moves, 1);
 }

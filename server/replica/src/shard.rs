@@ -258,7 +258,7 @@ impl Shard {
         let written = buffer_bytes(before.saturating_sub(connection.output.len()));
         connection.response_bytes = connection.response_bytes.saturating_sub(written);
         self.state.memory_growth.free(written as usize);
-        let status = connection.status(&self.state.limits, self.state.admission.load());
+        let status = self.state.status(connection);
         self.after_step(Step::Connection);
         Ok(status)
     }
@@ -266,8 +266,7 @@ impl Shard {
     /// Returns the status of a connection. An unknown connection is reported as closing.
     #[must_use]
     pub fn status(&self, id: ConnectionId) -> ConnectionStatus {
-        let (limits, load) = (&self.state.limits, self.state.admission.load());
-        self.connections.get(&id).map_or(ConnectionStatus::CLOSED, |it| it.status(limits, load))
+        self.connections.get(&id).map_or(ConnectionStatus::CLOSED, |it| self.state.status(it))
     }
 
     /// Marks the connection's session as active, so that it does not expire.

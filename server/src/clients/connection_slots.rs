@@ -1,6 +1,6 @@
 //! Limits the number of open client connections.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ pub struct ConnectionSlots {
     per_address_max: usize,
     total_max: usize,
     open: Mutex<(usize, HashMap<IpAddr, usize>)>,
+    /// The open connections from `zab proxy`. A flag in each slot would cost every client memory.
+    proxies: Mutex<BTreeSet<SocketAddr>>,
     /// The handshake slots of all client ports, which are at most half of all connection slots.
     pub(super) handshakes: HandshakeSlots,
 }
@@ -46,7 +48,8 @@ impl ConnectionSlots {
         let half = if total_max == 0 { usize::MAX } else { total_max.div_ceil(2) };
         let handshakes_max = half.min(HANDSHAKE_SLOTS_MAX);
         let handshakes = HandshakeSlots::new(handshakes_max, handshakes_max);
-        Arc::new(Self { per_address_max, total_max, open: Mutex::default(), handshakes })
+        let (open, proxies) = Default::default();
+        Arc::new(Self { per_address_max, total_max, open, proxies, handshakes })
     }
 
     /// Takes a slot, unless a limit is reached.
@@ -73,6 +76,12 @@ impl ConnectionSlots {
     pub fn is_empty(&self) -> bool {
         self.open.lock().0 == 0
     }
+
+    /// Whether a connection from `zab proxy` is open.
+    #[must_use]
+    pub fn has_proxy(&self) -> bool {
+        !self.proxies.lock().is_empty()
+    }
 }
 
 impl ConnectionSlot {
@@ -80,10 +89,16 @@ impl ConnectionSlot {
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
+
+    /// Records that the connection is from `zab proxy`.
+    pub(super) fn count_as_proxy(&self) {
+        self.slots.proxies.lock().insert(self.address);
+    }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
+        self.slots.proxies.lock().remove(&self.address);
         let mut open = self.slots.open.lock();
         let (total, per_address) = &mut *open;
         *total -= 1;

@@ -296,7 +296,11 @@ impl<C: CoreSink> Sockets<C> {
             }
         }
         entry.is_queued = false;
+        let was_proxy = entry.client.is_proxy;
         let next = entry.client.run_slice(shard, now, took)?;
+        if entry.client.is_proxy && !was_proxy {
+            entry.slot.count_as_proxy();
+        }
         schedule.add(entry, next, shard);
         Ok(true)
     }

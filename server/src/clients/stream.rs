@@ -30,7 +30,11 @@ use crate::runtime::core_sink::CoreSink;
 pub(super) const HANDSHAKE_TIMEOUT_MS: u64 = 10_000;
 
 /// The time that a client has to read its last responses.
-pub(super) const CLOSE_TIMEOUT_MS: u64 = 2_000;
+const CLOSE_TIMEOUT_MS: u64 = 2_000;
+
+/// The same for a proxy, whose client is disconnected unless it reads all of them. The next server
+/// keeps the changes that the session has missed for as long.
+const PROXY_CLOSE_TIMEOUT_MS: u64 = 10_000;
 
 /// How often per session timeout a write to a full socket is tried again. The kernel reports free
 /// space only once a third of its buffer is free, which can take a slow reader longer than that.
@@ -119,6 +123,8 @@ pub(super) struct ClientStream {
     is_lagging: bool,
     /// The last seen value of [`ConnectionStatus::gets_heartbeats`].
     gets_heartbeats: bool,
+    /// The last seen value of [`ConnectionStatus::is_proxy`].
+    pub(super) is_proxy: bool,
 }
 
 impl ClientStream {
@@ -146,6 +152,7 @@ impl ClientStream {
             is_closing: false,
             is_lagging: false,
             gets_heartbeats: false,
+            is_proxy: false,
         }
     }
 
@@ -204,6 +211,7 @@ impl ClientStream {
         };
         let is_lagging = self.wait != Wait::Readable && shard.is_lagging(self.connection());
         self.was_active |= std::mem::replace(&mut self.is_lagging, is_lagging);
+        self.is_proxy = status.is_proxy;
         self.move_deadline(status, now);
         // The handshake has been received: the connection has a session or waits for the core.
         if self.wait != Wait::Readable || status.timeout_ms.is_some() {
@@ -230,7 +238,7 @@ impl ClientStream {
             return;
         }
         if status.is_closing && self.wait != Wait::Yield {
-            (self.is_closing, self.deadline) = (true, now.plus(CLOSE_TIMEOUT_MS));
+            (self.is_closing, self.deadline) = (true, now.plus(close_timeout_ms(status)));
         } else if was_active && let Some(timeout_ms) = timeout_ms(status) {
             self.deadline = now.plus(timeout_ms);
         }
@@ -282,4 +290,9 @@ impl ClientStream {
 /// Returns the session timeout, which is never negative.
 fn timeout_ms(status: ConnectionStatus) -> Option<u64> {
     status.timeout_ms.map(|timeout_ms| u64::from(timeout_ms.unsigned_abs()))
+}
+
+/// Returns the time that a closing connection has to read its last output.
+pub(super) fn close_timeout_ms(status: ConnectionStatus) -> u64 {
+    if status.is_proxy { PROXY_CLOSE_TIMEOUT_MS } else { CLOSE_TIMEOUT_MS }
 }

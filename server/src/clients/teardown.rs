@@ -11,7 +11,7 @@ use super::connection_slots::ConnectionSlot;
 use super::polled_socket::PolledSocket;
 use super::shard_loop::ShardLoop;
 use super::socket;
-use super::stream::{CLOSE_TIMEOUT_MS, End};
+use super::stream::{End, close_timeout_ms};
 use super::tls_handshakes;
 use crate::runtime::core_sink::CoreSink;
 
@@ -30,7 +30,7 @@ pub(super) async fn close(
         End::ClosedByClient => shard.count_dropped(status),
         End::ClosedByServer => {
             // The future is large, and thousands of connections can wait above at once.
-            let finished = timeout(Duration::from_millis(CLOSE_TIMEOUT_MS), finish(socket));
+            let finished = timeout(Duration::from_millis(close_timeout_ms(status)), finish(socket));
             drop(Box::pin(finished).await);
         }
         End::IdleTimeout => {

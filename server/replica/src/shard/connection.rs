@@ -218,7 +218,12 @@ impl Connection {
     }
 
     /// Returns the connection's status, given the pending requests of the whole server.
-    pub(super) fn status(&self, limits: &Limits, server_load: Load) -> ConnectionStatus {
+    pub(super) fn status(
+        &self,
+        limits: &Limits,
+        server_load: Load,
+        is_proxy: bool,
+    ) -> ConnectionStatus {
         ConnectionStatus {
             is_closing: self.state == ConnectionState::Closing,
             has_output: self.output.is_ready(),
@@ -226,6 +231,7 @@ impl Connection {
             has_runnable_reads: self.has_runnable_reads(),
             may_receive: self.may_receive(limits, server_load),
             gets_heartbeats: self.gets_heartbeats,
+            is_proxy,
             timeout_ms: self.timeout_ms.map(NonZeroI32::get),
         }
     }

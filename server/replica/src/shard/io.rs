@@ -34,6 +34,8 @@ pub struct ConnectionStatus {
     pub may_receive: bool,
     /// Whether the server keeps the client waiting, and sends it heartbeats meanwhile.
     pub gets_heartbeats: bool,
+    /// Whether the connection is from `zab proxy`, whose session moves only after all output.
+    pub is_proxy: bool,
     /// The session timeout in milliseconds, once the session is established.
     pub timeout_ms: Option<i32>,
 }
@@ -47,6 +49,7 @@ impl ConnectionStatus {
         has_runnable_reads: false,
         may_receive: false,
         gets_heartbeats: false,
+        is_proxy: false,
         timeout_ms: None,
     };
 }

@@ -14,7 +14,7 @@ use tree::{DataTree, WatchTable};
 use super::authenticator::Authenticator;
 use super::connection::{Connection, ConnectionState, buffer_bytes};
 use super::core_view::CoreView;
-use super::io::Micros;
+use super::io::{ConnectionStatus, Micros};
 use super::latency::LatencyMeter;
 use super::limits::admission::Admission;
 use super::limits::large_read_queue::LargeReads;
@@ -148,6 +148,13 @@ impl ShardState {
     /// Returns the name under which the core knows a connection.
     pub(super) fn client(&self, connection: &Connection) -> Client {
         Client { shard: self.id, connection: connection.id }
+    }
+
+    /// Implements [`Shard::status`](super::Shard::status).
+    #[inline]
+    pub(super) fn status(&self, connection: &Connection) -> ConnectionStatus {
+        let is_proxy = self.proxies.connections.contains(&connection.id);
+        connection.status(&self.limits, self.admission.load(), is_proxy)
     }
 
     /// Implements [`Shard::may_read`](super::Shard::may_read).
