@@ -82,3 +82,24 @@ fn client_that_pauses_in_a_large_read_during_a_drain_moves() {
     write(&mut client);
     assert_eq!(proxy.stats().moves, 1);
 }
+
+#[test]
+fn delayed_write_of_a_client_that_has_left_for_another_proxy_has_no_effect() {
+    let (mut ensemble, old_proxy) = start("proxy-delayed-write");
+    let set = |data| SetDataRequest { path: "/".into(), data: Some(data), version: -1 };
+    for is_on_leader in [false, true] {
+        let leader = ensemble.wait_until_healthy(&[1, 2, 3], TIMEOUT).unwrap();
+        let mut clients = std::iter::repeat_with(|| connect(&old_proxy));
+        let mut old = clients.find(|it| (first_server(it) == leader) == is_on_leader).unwrap();
+        let server = first_server(&old);
+        let new_proxy = LocalProxy::start(&ensemble.address(server % 3 + 1)).unwrap();
+        let mut new = RawClient::resume(new_proxy.address.parse().unwrap(), old.session()).unwrap();
+        assert_eq!(new.call(OpCode::SetData, &set(b"newer")).unwrap().err, 0);
+        ensemble.terminate(server).unwrap();
+        assert!(old.call(OpCode::SetData, &set(b"older")).is_err());
+        ensemble.start(server).unwrap();
+        let read = ReadRequest { path: "/".into(), watch: false };
+        assert!(new.call(OpCode::GetData, &read).unwrap().body[4..].starts_with(b"newer"));
+        write(&mut new);
+    }
+}

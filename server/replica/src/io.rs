@@ -487,6 +487,12 @@ pub enum ShardOutput {
         /// The closed session.
         session: SessionId,
     },
+    /// Another connection has taken a session. The shard closes the earlier one if it is from a
+    /// proxy, which would otherwise take the session back. Precedes the `Applied` that shows this.
+    SessionMoved {
+        /// The session.
+        session: SessionId,
+    },
     /// The server starts serving clients. The shard resumes the connections that it holds.
     Serving {
         /// The generation of the tree that shards may read. See [`DataTree::generation`].
@@ -534,6 +540,7 @@ impl ShardOutput {
             | Self::Established { .. }
             | Self::SessionExpired { .. }
             | Self::SessionClosed { .. }
+            | Self::SessionMoved { .. }
             | Self::Serving { .. }
             | Self::ServingReadOnly { .. }
             | Self::Holding

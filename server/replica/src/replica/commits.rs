@@ -292,13 +292,18 @@ impl Replica {
 
     /// Removes and returns the forwarded write that a transaction answers. A transaction without
     /// one shows that its session has moved, unless it only refuses a write from an earlier server.
-    fn take_forwarded(&mut self, header: &TxnHeader, result: &TxnResult) -> Option<Forwarded> {
+    fn take_forwarded(
+        &mut self,
+        header: &TxnHeader,
+        result: &TxnResult,
+        outputs: &mut Vec<Output>,
+    ) -> Option<Forwarded> {
         let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
         let writes = self.forwarded()?;
         let answered = writes.take_answered(header);
         let is_refusal = result.err() == ErrorCode::SessionMoved.code() && header.cxid != MOVE_XID;
-        if answered.is_none() && !is_refusal {
-            writes.on_foreign_transaction(session, zxid);
+        if answered.is_none() && !is_refusal && writes.on_foreign_transaction(session, zxid) {
+            report_move(header, outputs);
         }
         answered
     }
@@ -368,9 +373,11 @@ impl Replica {
                     );
                     (client, xid, op, audited)
                 }
+                _ if header.cxid == MOVE_XID => return report_move(header, outputs),
                 _ => return,
             },
-            Role::Looking | Role::Learner(_) => match self.take_forwarded(header, &result) {
+            Role::Looking | Role::Learner(_) => match self.take_forwarded(header, &result, outputs)
+            {
                 None => return,
                 Some(Forwarded { handling: Handling::Upgrade { timeout_ms }, .. }) => {
                     return self.finish_upgrade(now, session, timeout_ms, &result);
@@ -499,6 +506,16 @@ impl Replica {
         outputs.push(LogTask::SaveConfigurations { configurations: copy() }.into());
         outputs.push(PeerTask::SetMembers { configurations: copy() }.into());
         outputs.push(Output::Report(Report::ConfigurationsChanged { configurations: copy() }));
+    }
+}
+
+/// Tells the shards that the session of a transaction has moved, unless it has ended. They must
+/// learn that before the transaction's `Applied`, which is the last of `outputs`.
+fn report_move(header: &TxnHeader, outputs: &mut Vec<Output>) {
+    debug_assert!(matches!(outputs.last(), Some(Output::Shard(ShardOutput::Applied { .. }))));
+    if header.op != OpCode::CloseSession {
+        let moved = ShardOutput::SessionMoved { session: SessionId(header.client_id) };
+        outputs.insert(outputs.len() - 1, Output::Shard(moved));
     }
 }
 

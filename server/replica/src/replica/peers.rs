@@ -164,6 +164,10 @@ impl Replica {
             return leader.handshakes.push_back(Input::Message { link, message });
         }
         leader.tracker.move_to(session, Owner::Learner(link));
+        // No transaction shows the move in this case.
+        if self.config.features.hold_ms == 0 {
+            outputs.push(Output::Shard(ShardOutput::SessionMoved { session }));
+        }
         let valid = leader.tracker.resume(now.monotonic, session, timeout_ms);
         let can_answer = match valid {
             true => self.log_resumption(now, session, outputs),

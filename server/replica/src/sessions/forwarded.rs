@@ -147,11 +147,13 @@ impl ForwardedWrites {
         }
     }
 
-    /// Records a transaction of `session` that another server caused.
-    pub fn on_foreign_transaction(&mut self, session: SessionId, zxid: Zxid) {
-        if let Some(binding) = self.bindings.get_mut(&session) {
-            binding.has_moved |= binding.owned_after.is_some_and(|after| after < zxid);
-        }
+    /// Records a transaction of `session` that another server caused. Returns whether it newly
+    /// shows that an established connection of this server has lost the session.
+    pub fn on_foreign_transaction(&mut self, session: SessionId, zxid: Zxid) -> bool {
+        let Some(binding) = self.bindings.get_mut(&session) else { return false };
+        // A newer connection of this server is taking the session.
+        let Some(after) = binding.owned_after else { return true };
+        after < zxid && !std::mem::replace(&mut binding.has_moved, true)
     }
 
     /// Whether `session` is bound to `client`.

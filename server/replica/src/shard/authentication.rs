@@ -131,6 +131,10 @@ impl ShardState {
             }
             ("digest", Some(credentials)) => self.add_digest(tree, connection, credentials),
             ("digest", None) => Err(Refusal("the digest credentials are null".to_owned())),
+            ("ip", Some(moves::REQUEST)) if connection.may_be_left => {
+                self.close(connection);
+                return Ok(());
+            }
             ("ip", token @ Some(moves::REQUEST)) if connection.pending.is_empty() => {
                 self.proxies.connections.insert(connection.id);
                 self.reply(connection, xid, 0, Some(SaslToken { token }));

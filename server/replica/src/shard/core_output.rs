@@ -184,6 +184,7 @@ impl Shard {
             }
             ShardOutput::SessionExpired { session } => self.on_expired(session),
             ShardOutput::SessionClosed { session } => self.close_session_connection(session),
+            ShardOutput::SessionMoved { session } => self.close_proxy_connection(session),
             ShardOutput::Serving { generation }
                 if matches!(self.state.core.hold, HoldState::Resuming) =>
             {
@@ -238,6 +239,18 @@ impl Shard {
     fn close_all(&mut self) {
         for connection in self.connections.values_mut() {
             self.state.close(connection);
+        }
+    }
+
+    /// Closes the connection of a session if it is from a proxy. Any other one stays open until its
+    /// next write, as on Apache ZooKeeper.
+    fn close_proxy_connection(&mut self, session: SessionId) {
+        let Some(id) = self.sessions.get(&session).copied() else { return };
+        if self.state.proxies.connections.contains(&id) {
+            self.close_session_connection(session);
+        } else if let Some(connection) = self.connections.get_mut(&id) {
+            // It may be a proxy that has yet to say so.
+            connection.may_be_left = true;
         }
     }
 

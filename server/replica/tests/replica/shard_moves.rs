@@ -238,6 +238,19 @@ fn clickhouse_is_rebalanced_only_behind_a_proxy() {
 }
 
 #[test]
+fn connection_whose_session_has_moved_gets_no_go_away() {
+    let (mut proxied, mut direct) = (Fixture::proxied(GLOBAL), Fixture::direct(GLOBAL));
+    proxied.core(ShardOutput::SessionMoved { session: GLOBAL });
+    direct.core(ShardOutput::SessionMoved { session: GLOBAL });
+    assert!(proxied.shard.is_closing(ID) && !direct.shard.is_closing(ID));
+    proxied.core(ShardOutput::Draining);
+    assert!(proxied.run(9).is_empty());
+    let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: Some(moves::REQUEST) };
+    direct.request(xid::AUTH, OpCode::Auth.code(), &packet);
+    assert!(direct.shard.is_closing(ID));
+}
+
+#[test]
 fn local_session_gets_no_go_away() {
     let mut it = Fixture::proxied(SessionId(6));
     assert_eq!([it.shard.shed(1, false), it.shard.shed(1, false)], [1, 0]);
