@@ -11,6 +11,7 @@ use e2e::local::server::TIMEOUT;
 use jute::OpCode;
 use jute::request::{ReadRequest, SetDataRequest};
 use testkit::raw_client::RawClient;
+use testkit::wait::poll_for;
 
 /// The default tick allows a session that outlasts the start of a JVM. With secret passwords, the
 /// servers would disconnect all clients when Apache ZooKeeper joins.
@@ -102,4 +103,25 @@ fn delayed_write_of_a_client_that_has_left_for_another_proxy_has_no_effect() {
         assert!(new.call(OpCode::GetData, &read).unwrap().body[4..].starts_with(b"newer"));
         write(&mut new);
     }
+}
+
+#[test]
+fn resume_that_a_paused_server_passes_on_late_has_no_effect() {
+    let (all, config) = ([1, 2, 3, 4, 5], format!("{ZOO_CONFIG}syncLimit=30\n"));
+    let mut ensemble = Ensemble::configured("proxy-paused", &[Zab; 5], &config).unwrap();
+    ensemble.serve(&all).unwrap();
+    let leader = ensemble.wait_until_healthy(&all, TIMEOUT).unwrap();
+    let [stopped, paused] = [0, 1].map(|after| (leader + after) % 5 + 1);
+    let proxy = LocalProxy::start(&ensemble.addresses(&[leader, stopped, paused])).unwrap();
+    // The proxy takes the two other servers in turn, so it dials the paused one for some sessions.
+    let mut clients = Vec::from_iter((0..12).map(|_| connect(&proxy)));
+    clients.retain(|client| first_server(client) == stopped);
+    ensemble.running(paused).unwrap().pause().unwrap();
+    ensemble.terminate(stopped).unwrap();
+    // The sessions stay idle, so only the later attempt shows that the earlier one is outdated.
+    let have_moved = || Ok((proxy.stats().moves == clients.len() as u64).then_some(()));
+    poll_for(TIMEOUT, "the moves", have_moved).unwrap();
+    ensemble.running(paused).unwrap().resume().unwrap();
+    write(&mut RawClient::connect(ensemble.address(paused).parse().unwrap(), 40_000).unwrap());
+    clients.iter_mut().for_each(write);
 }

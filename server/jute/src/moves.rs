@@ -3,7 +3,8 @@
 //! ```text
 //! proxy → old server   auth ip REQUEST      the response repeats REQUEST
 //! old server → proxy   Watches …, GoAway    when the server gives up the connection
-//! proxy → new server   auth ip REQUEST      after it has resumed the session
+//! proxy → new server   connect, Condition   the leader checks the condition
+//! proxy → new server   auth ip REQUEST
 //! proxy → new server   Watches …, GoAway    unchanged
 //! new server → proxy   the missed events, then Restored
 //! ```
@@ -25,6 +26,15 @@ pub const OP: i32 = 6400;
 /// The credentials of the `auth` request with which a connection asks for these messages. Its
 /// scheme is `ip`, which every server accepts before a login, and whose credentials it ignores.
 pub const REQUEST: &[u8] = b"zab-proxy/1";
+
+/// Like [`REQUEST`], which follows it. Only a server that knows [`Condition`] repeats it.
+pub const REQUEST_2: &[u8] = b"zab-proxy/2";
+
+/// The timeout in the connect response if a [`Condition`] does not hold.
+pub const OUTDATED_TIMEOUT_MS: i32 = -1;
+
+/// The highest [`Condition::attempt`]. A move ends long before it has made as many.
+const ATTEMPT_MAX: i32 = 255;
 
 /// The most watches that move with one session, in bytes. A server lists them without yielding.
 pub const WATCH_BYTES_MAX: usize = 16 << 20;
@@ -59,6 +69,38 @@ record! {
         asked_for_keeper: bool,
         /// Whether the client got those flags, and expects Keeper's responses.
         uses_keeper: bool,
+    }
+}
+
+record! {
+    /// What the leader checks before it lets a proxy resume a session. It follows [`OP`] at the end
+    /// of a connect request, where other servers ignore it.
+    #[derive(Copy)]
+    Condition {
+        /// The session has no later transaction, except those of this move's earlier attempts.
+        after: i64,
+        /// The number of earlier attempts. A server that was paused may pass one on much later.
+        attempt: i32,
+    }
+}
+
+impl Condition {
+    /// Reads the bytes that follow a connect request.
+    #[must_use]
+    pub fn of_trailer(bytes: &[u8]) -> Option<Self> {
+        Self::decode(&mut Reader::new(bytes.strip_prefix(&OP.to_be_bytes())?)).ok()
+    }
+
+    /// Returns the xid of the transaction that records the move.
+    #[must_use]
+    pub fn xid(self) -> i32 {
+        XID - self.attempt.clamp(0, ATTEMPT_MAX)
+    }
+
+    /// Returns the attempt that a transaction with this xid records, if any.
+    #[must_use]
+    pub fn attempt_of(xid: i32) -> Option<i32> {
+        (XID - ATTEMPT_MAX..=XID).contains(&xid).then(|| XID - xid)
     }
 }
 

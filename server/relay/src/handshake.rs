@@ -21,7 +21,7 @@ enum Step {
     Session,
     SaslChallenge,
     SaslProof,
-    /// The responses to this many `auth` requests, and then that to the request for a `GoAway`.
+    /// The responses to this many `auth` requests, and then that to [`moves::REQUEST`].
     Logins(usize),
     Restored,
     Done(Support),
@@ -108,6 +108,10 @@ impl Handshake {
 
     fn on_session(&mut self, session: &Session, to_client: &mut BytesMut) -> Result<Step, Close> {
         let response = self.connect_response()?;
+        if response.timeout_ms == moves::OUTDATED_TIMEOUT_MS && session.is_moving() {
+            return Err(Reason::SessionChanged
+                .because("the session has a later transaction than this connection knows"));
+        }
         if response.timeout_ms <= 0 {
             // A connected client learns of the expiry when it reconnects.
             if !session.is_moving() {
@@ -126,7 +130,12 @@ impl Handshake {
         Ok(Step::SaslChallenge)
     }
 
-    fn on_reply(&mut self, session: &Session, reply: Reply, body: &[u8]) -> Result<Step, Close> {
+    fn on_reply(
+        &mut self,
+        session: &mut Session,
+        reply: Reply,
+        body: &[u8],
+    ) -> Result<Step, Close> {
         if reply.err != 0 {
             let why = format!("the server refused a user or password with error {}", reply.err);
             return Err(Reason::LoginRefused.because(why));
@@ -139,6 +148,9 @@ impl Handshake {
             };
         }
         let token = SaslToken::decode_all(body).ok().and_then(|it| it.token);
+        if self.step == Step::Logins(1) {
+            session.has_conditions = token == Some(moves::REQUEST_2);
+        }
         let refused = |failure| Reason::LoginRefused.because(format!("SASL failed: {failure}"));
         match (self.step, &mut self.sasl, token) {
             (Step::SaslChallenge, Some(sasl), Some(challenge)) => {
@@ -172,7 +184,7 @@ impl Handshake {
     fn send_logins(&mut self, session: &Session) -> Step {
         let repeated = session.repeat_logins(&mut self.output);
         let digests = self.digests.iter().map(|it| ("digest", it.expose_secret().as_bytes()));
-        for (scheme, auth) in digests.chain([("ip", moves::REQUEST)]) {
+        for (scheme, auth) in digests.chain([("ip", moves::REQUEST_2), ("ip", moves::REQUEST)]) {
             let packet = AuthPacket { auth_type: 0, scheme: scheme.into(), auth: Some(auth) };
             session.xids.write(
                 xid::AUTH,
@@ -181,7 +193,7 @@ impl Handshake {
                 &mut self.output,
             );
         }
-        Step::Logins(repeated + self.digests.len())
+        Step::Logins(repeated + self.digests.len() + 1)
     }
 }
 

@@ -88,7 +88,8 @@ pub enum Reason {
     TooManyWatches,
     /// The new server lacks some of the changes during the move.
     MissedEvents,
-    /// The new server gave the session another timeout or password, which the client must learn.
+    /// The new server gave the session another timeout or password, which the client must learn. Or
+    /// the client has resumed the session elsewhere.
     SessionChanged,
 }
 

@@ -301,6 +301,7 @@ impl Relay {
 
     fn dial(&mut self, now_ms: u64) {
         let is_first = !matches!(self.state, State::Waiting { .. });
+        self.session.start_attempt();
         self.state = State::Dialing { until_ms: now_ms + self.search.dial_ms };
         self.actions.push_back(Action::Dial { is_first });
     }

@@ -49,7 +49,12 @@ impl Search {
         let move_ms = third_ms.min(MOVE_MS_MAX);
         // An existing session must get a second attempt in time. A new one waits longer, because
         // each attempt may leave an unused session on an ensemble that is already slow.
-        let handshake_ms = if session.id == 0 { move_ms } else { move_ms / 2 };
+        let handshake_ms = match session.id {
+            0 => move_ms,
+            // The leader refuses an abandoned attempt, so the next one can start early.
+            _ if session.is_moving() && session.has_conditions => HANDSHAKE_MS_MIN,
+            _ => move_ms / 2,
+        };
         Self {
             started_ms: now_ms,
             deadline_ms: now_ms + if session.is_moving() { move_ms } else { connect_timeout_ms },

@@ -2,6 +2,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use jute::keeper::XID_64_VERSION;
+use jute::moves::Condition;
 use jute::request::{ConnectRequest, xid};
 use jute::response::ConnectResponse;
 use jute::{Decode as _, Encode as _, OpCode, Reader, Trailing, frame, moves};
@@ -42,6 +43,13 @@ pub(crate) struct Session {
     has_unrepeatable_login: bool,
     /// The last messages of the previous server, as requests for the next one.
     pub(crate) handover: BytesMut,
+    /// Whether the last server that got the session knows conditions. Any other one may have logged
+    /// the move as the client's own, so that a condition would fail.
+    pub(crate) has_conditions: bool,
+    /// The zxid that the next server must have reached.
+    seen_zxid: i64,
+    /// The condition of the next attempt.
+    condition: Option<Condition>,
 }
 
 impl Session {
@@ -123,21 +131,34 @@ impl Session {
                  and give the login to the proxy with --binding or --user",
             ));
         }
+        (self.seen_zxid, self.condition) = (zxid, Some(Condition { after: zxid, attempt: 0 }));
+        Ok(())
+    }
+
+    /// Writes the connect request of the move's next attempt to `opening`.
+    pub(crate) fn start_attempt(&mut self) {
+        let Some(condition) = &mut self.condition else { return };
         let request = ConnectRequest {
             protocol_version: if self.xids == Xids::Long { XID_64_VERSION } else { 0 },
-            last_zxid_seen: zxid,
+            last_zxid_seen: self.seen_zxid,
             timeout_ms: self.timeout_ms,
             session_id: self.id,
             password: Some(&self.password),
             read_only: Trailing(Some(false)),
         };
         let mut opening = BytesMut::new();
-        frame::write(&mut opening, |out| request.encode(out));
+        frame::write(&mut opening, |out| {
+            request.encode(out);
+            if self.has_conditions {
+                moves::OP.encode(out);
+                condition.encode(out);
+            }
+        });
+        condition.attempt += 1;
         if self.xids == Xids::Long {
             opening.put_u8(0);
             opening[FLAG_AT..].rotate_right(1);
         }
         self.opening = opening.freeze();
-        Ok(())
     }
 }

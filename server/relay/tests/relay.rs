@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use jute::data::Stat;
-use jute::moves::{self, GoAway, Message, Obstacle, Watch, WatchType};
+use jute::moves::{self, Condition, GoAway, Message, Obstacle, Watch, WatchType};
 use jute::request::{AuthPacket, ConnectRequest, ReadRequest, SaslToken, xid};
 use jute::response::{ConnectResponse, GetDataResponse, ReplyHeader};
-use jute::{Decode as _, Encode, OpCode, Trailing};
+use jute::{Decode as _, Encode, OpCode, Reader, Trailing};
 use relay::{Action, Credentials, Owners, Reason, Relay, Servers, Settings};
 use testkit::{Random, frames};
 
@@ -46,8 +46,27 @@ fn granted(timeout_ms: i32) -> Vec<u8> {
     frame(&[&response.to_bytes()])
 }
 
+/// Returns the requests with which the proxy finds out what a server supports.
+fn questions() -> Vec<u8> {
+    [moves::REQUEST_2, moves::REQUEST].map(|it| auth(xid::AUTH, "ip", it)).concat()
+}
+
+/// Returns the responses to those, from a server that knows the requests in `known`.
+fn answers(known: &[&[u8]]) -> Vec<u8> {
+    let body = |it| {
+        if known.contains(&it) { SaslToken { token: Some(it) }.to_bytes().to_vec() } else { vec![] }
+    };
+    [moves::REQUEST_2, moves::REQUEST].map(|it| reply(xid::AUTH, 0, &body(it))).concat()
+}
+
 fn supported() -> Vec<u8> {
-    reply(xid::AUTH, 0, &SaslToken { token: Some(moves::REQUEST) }.to_bytes())
+    answers(&[moves::REQUEST_2, moves::REQUEST])
+}
+
+fn condition_of(opening: &[u8]) -> Option<Condition> {
+    let reader = &mut Reader::new(&opening[4..]);
+    ConnectRequest::decode(reader).unwrap();
+    Condition::of_trailer(reader.rest())
 }
 
 struct Fixture {
@@ -66,7 +85,7 @@ impl Fixture {
         assert_eq!(it.client(&frames::connect()), b"");
         assert_eq!(it.connect(), frames::connect());
         assert_eq!(it.server(&granted(TIMEOUT_MS)), b"");
-        assert_eq!(it.sent(), auth(xid::AUTH, "ip", moves::REQUEST));
+        assert_eq!(it.sent(), questions());
         assert_eq!(it.server(answer), granted(TIMEOUT_MS));
         it
     }
@@ -119,7 +138,7 @@ impl Fixture {
     /// Plays a new server until it has the old one's messages, and returns those.
     fn resume(&mut self) -> Vec<u8> {
         let opening = self.connect();
-        let asked = ConnectRequest::decode_all(&opening[4..]).unwrap();
+        let asked = ConnectRequest::decode(&mut Reader::new(&opening[4..])).unwrap();
         assert_eq!((asked.session_id, asked.last_zxid_seen, asked.timeout_ms), (5, 77, TIMEOUT_MS));
         assert_eq!(self.server(&granted(TIMEOUT_MS)), b"");
         self.sent();
@@ -154,7 +173,7 @@ fn end_of_the_stream_without_a_whole_go_away_closes_the_client() {
         it.relay.on_server_closed(0, "reset");
         assert_eq!(it.closed(), Some(Reason::ServerLost));
     }
-    let mut it = Fixture::connected_with(&reply(xid::AUTH, 0, b""));
+    let mut it = Fixture::connected_with(&answers(&[]));
     assert_eq!(it.client(&write(1)), write(1));
     it.relay.on_server_closed(0, "closed");
     assert_eq!(it.closed(), Some(Reason::UnsupportedServer));
@@ -176,6 +195,23 @@ fn move_tries_another_server_until_one_has_sent_an_event() {
 }
 
 #[test]
+fn silent_server_is_abandoned_early_only_if_that_attempt_has_a_condition() {
+    for (known, has_conditions, wait_ms) in
+        [(supported(), true, 500), (answers(&[moves::REQUEST]), false, 1_500)]
+    {
+        let mut it = Fixture::connected_with(&known);
+        it.server(&message(&GO_AWAY));
+        let expected = |attempt| has_conditions.then_some((77, attempt));
+        let numbers = |it: Condition| (it.after, it.attempt);
+        assert_eq!(condition_of(&it.connect()).map(numbers), expected(0));
+        it.wait();
+        assert_eq!(it.now_ms, wait_ms);
+        it.wait();
+        assert_eq!(condition_of(&it.connect()).map(numbers), expected(1));
+    }
+}
+
+#[test]
 fn move_answers_no_ping_and_ends_after_a_third_of_the_timeout() {
     let mut it = Fixture::connected();
     it.server(&message(&GO_AWAY));
@@ -188,7 +224,11 @@ fn move_answers_no_ping_and_ends_after_a_third_of_the_timeout() {
 
 #[test]
 fn move_that_changes_or_loses_the_session_closes_the_client() {
-    for (timeout_ms, reason) in [(0, Reason::Expired), (4_000, Reason::SessionChanged)] {
+    for (timeout_ms, reason) in [
+        (0, Reason::Expired),
+        (4_000, Reason::SessionChanged),
+        (moves::OUTDATED_TIMEOUT_MS, Reason::SessionChanged),
+    ] {
         let mut it = Fixture::connected();
         it.server(&message(&GO_AWAY));
         it.connect();
@@ -211,7 +251,7 @@ fn auth_that_overtakes_a_request_with_its_xid_is_repeated_once() {
     it.server(&[reply(1, 0, b""), reply(2, 0, b""), reply(1, 9, b""), message(&GO_AWAY)].concat());
     it.connect();
     it.server(&granted(TIMEOUT_MS));
-    let expected = [auth(xid::AUTH, "digest", b"a:b"), auth(xid::AUTH, "ip", moves::REQUEST)];
+    let expected = [auth(xid::AUTH, "digest", b"a:b"), questions()];
     assert_eq!(it.sent(), expected.concat());
     let answers = [reply(xid::AUTH, 0, b""), supported(), message(&Message::Restored)];
     assert_eq!((it.server(&answers.concat()), it.sent()), (vec![], vec![]));

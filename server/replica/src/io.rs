@@ -14,6 +14,7 @@ mod report;
 
 use bytes::Bytes;
 use jute::ErrorCode;
+use jute::moves::Condition;
 use tree::{DataTree, FrozenTree, TxnResult};
 use zab::{
     AppendId, Configurations, Epoch, Epochs, LinkId, Message, Millis, Notification, ServerId, Zxid,
@@ -60,14 +61,18 @@ pub enum PeerMessage {
         session: SessionId,
         /// The negotiated session timeout, in milliseconds.
         timeout_ms: i32,
+        /// The condition of a proxy. Apache ZooKeeper and earlier releases ignore it.
+        condition: Option<Condition>,
     },
     /// REVALIDATE, from leader to learner: the response. Responses are in request order on each
     /// link.
     Revalidated {
         /// The session that was checked.
         session: SessionId,
-        /// Whether the session is alive.
+        /// Whether the session is alive, or with `checked`, whether that condition holds.
         valid: bool,
+        /// The condition that decided the result.
+        checked: Option<Condition>,
     },
     /// SYNC, from leader to learner: the response to the oldest `sync` forwarded on this link.
     Sync,
@@ -442,6 +447,11 @@ pub enum ShardOutput {
         /// The connection to respond on.
         client: Client,
     },
+    /// A handshake failed because of its [`Condition`]. The session is unaffected.
+    Outdated {
+        /// The connection to respond on.
+        client: Client,
+    },
     /// This server cannot tell whether a session is alive. The shard closes the connection without
     /// a response, so that the client tries another server.
     Undecided {
@@ -531,6 +541,7 @@ impl ShardOutput {
     pub fn shard(&self) -> Option<ShardId> {
         match self {
             Self::Refused { client }
+            | Self::Outdated { client }
             | Self::Undecided { client }
             | Self::Reply { client, .. }
             | Self::ReadResponses { client, .. }

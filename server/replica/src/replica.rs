@@ -76,6 +76,7 @@ use crate::roles::learner_state::LearnerState;
 use crate::sessions::held_connections::HoldRecord;
 use crate::sessions::lease::OwnLease;
 use crate::sessions::password_rechecks::PasswordRechecks;
+use crate::sessions::recent_writes::RecentWrites;
 use crate::sessions::session_tracker::{SessionIds, SessionTracker};
 
 /// The current role and its state.
@@ -173,6 +174,7 @@ pub struct Replica {
     read_only: ReadOnly,
     /// The sessions that only this server knows.
     local_sessions: SessionTracker,
+    recent_writes: RecentWrites,
     /// The number of role changes, which is used as the tree's generation.
     generation: u64,
     /// The link to the most recently dialed leader.
@@ -248,6 +250,7 @@ impl Replica {
             local_sessions: SessionTracker::new(config.zab.tick_ms),
             passwords: Passwords::new(config.features.passwords.as_ref()),
             rechecks: PasswordRechecks::default(),
+            recent_writes: RecentWrites::default(),
             keeper: KeeperSupport::default(),
             config,
             zab,

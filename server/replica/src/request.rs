@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jute::data::CreateMode;
 use jute::keeper::{KeeperWrite, Member};
+use jute::moves::Condition;
 use jute::multi::MultiOp;
 use jute::request::{
     CheckVersionRequest, CreateRequest, CreateTtlRequest, DeleteRequest, ReconfigRequest,
@@ -76,6 +77,12 @@ pub type AuthIds = Arc<[jute::OwnedId]>;
 
 /// The xid of a transaction that records a move or a new timeout. Clients reserve it for events.
 pub const MOVE_XID: i32 = jute::request::xid::NOTIFICATION;
+
+/// Whether a transaction with this xid records a resumption, by a client or by a proxy.
+#[must_use]
+pub fn is_move_xid(xid: i32) -> bool {
+    xid == MOVE_XID || Condition::attempt_of(xid).is_some()
+}
 
 /// A write or a `sync`.
 #[derive(Clone, Debug)]
@@ -185,4 +192,6 @@ pub struct Connect {
     pub password: Bytes,
     /// Whether the client has received the zxid of any transaction.
     pub has_seen_zxid: bool,
+    /// The condition of a proxy that moves the session.
+    pub condition: Option<Condition>,
 }

@@ -3,6 +3,7 @@
 
 pub mod forwarded;
 pub(crate) mod password_rechecks;
+pub(crate) mod recent_writes;
 pub mod session_tracker;
 
 pub(crate) mod held_connections;

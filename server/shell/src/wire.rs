@@ -9,6 +9,7 @@ mod notifications;
 use bytes::{Buf, Bytes, BytesMut};
 use jute::codec::{DecodeError, encode_length, encode_vector};
 use jute::data::{Id, OwnedId};
+use jute::moves::Condition;
 use jute::quorum::{
     self, ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, PacketType, QuorumPacket,
     RevalidateAnswer, SessionTouch,
@@ -95,13 +96,15 @@ pub fn encode(message: &PeerMessage, to: RemoteRole, out: &mut BytesMut) {
             panic!("PeerMessage::Snapshot cannot be encoded; use LinkQueue::push_snapshot")
         }
         PeerMessage::Request(request, order) => encode_request(request, *order, out),
-        PeerMessage::Revalidate { session, timeout_ms } => {
+        PeerMessage::Revalidate { session, timeout_ms, condition } => {
             let touch = SessionTouch { session_id: session.0, timeout_ms: *timeout_ms };
             with(PacketType::Revalidate, &touch, out);
+            add_condition(*condition, out);
         }
-        PeerMessage::Revalidated { session, valid } => {
+        PeerMessage::Revalidated { session, valid, checked } => {
             let answer = RevalidateAnswer { session_id: session.0, valid: *valid };
             with(PacketType::Revalidate, &answer, out);
+            add_condition(*checked, out);
         }
         PeerMessage::Sync => bare(PacketType::Sync, 0).encode(out),
         PeerMessage::AckEpoch { current, last, passwords } => {
@@ -129,6 +132,22 @@ const COMMON_SCHEME: &str = "common-transaction";
 
 /// The auth scheme under which ACKEPOCH and a leader's PING carry a [`PasswordState`].
 const PASSWORDS_SCHEME: &str = "session-passwords";
+
+/// The auth scheme under which REVALIDATE carries a [`Condition`], as numbers with commas.
+const CONDITION_SCHEME: &str = "condition";
+
+fn add_condition(condition: Option<Condition>, out: &mut BytesMut) {
+    if let Some(Condition { after, attempt }) = condition {
+        add_identity(CONDITION_SCHEME, &format!("{after},{attempt}"), out);
+    }
+}
+
+/// Returns the condition in an identity list. One that is malformed counts as absent.
+fn decode_condition(identities: Option<Vec<Id<'_>>>) -> Option<Condition> {
+    let found = identities?.into_iter().find(|it| it.scheme == CONDITION_SCHEME)?;
+    let mut fields = found.id.split(',');
+    Some(Condition { after: fields.next()?.parse().ok()?, attempt: fields.next()?.parse().ok()? })
+}
 
 /// Replaces the null identity list that ends the last packet in `out` with one identity.
 fn add_identity(scheme: &str, id: &str, out: &mut BytesMut) {
@@ -397,7 +416,8 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
             return decode_request(zxid, payload(), auth).map(Received::Message);
         }
         PacketType::Revalidate => {
-            let message = decode_revalidate(bytes, from).map_err(malformed)?;
+            let message =
+                decode_revalidate(bytes, decode_condition(authinfo), from).map_err(malformed)?;
             return Ok(Received::Message(message));
         }
         PacketType::Sync => return Ok(Received::Message(PeerMessage::Sync)),
@@ -476,17 +496,21 @@ pub(crate) fn decode_request(
     Ok(PeerMessage::Request(request, order))
 }
 
-fn decode_revalidate(data: &[u8], from: RemoteRole) -> Result<PeerMessage, DecodeError> {
+fn decode_revalidate(
+    data: &[u8],
+    condition: Option<Condition>,
+    from: RemoteRole,
+) -> Result<PeerMessage, DecodeError> {
     Ok(match from {
         RemoteRole::Learner => {
             let touch = SessionTouch::decode_all(data)?;
             let session = SessionId(touch.session_id);
-            PeerMessage::Revalidate { session, timeout_ms: touch.timeout_ms }
+            PeerMessage::Revalidate { session, timeout_ms: touch.timeout_ms, condition }
         }
         RemoteRole::Leader => {
             let answer = RevalidateAnswer::decode_all(data)?;
             let session = SessionId(answer.session_id);
-            PeerMessage::Revalidated { session, valid: answer.valid }
+            PeerMessage::Revalidated { session, valid: answer.valid, checked: condition }
         }
     })
 }

@@ -150,14 +150,24 @@ fn broadcast() -> Vec<Golden> {
              00000001 00000002 6970 00000003 3a3a31",
         ),
         (
-            PeerMessage::Revalidate { session, timeout_ms: 4000 },
+            PeerMessage::Revalidate { session, timeout_ms: 4000, condition: None },
             Leader,
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 ffffffff",
         ),
         (
-            PeerMessage::Revalidated { session, valid: true },
+            PeerMessage::Revalidated { session, valid: true, checked: None },
             Learner,
             "00000006 ffffffffffffffff 00000009 01000000000000ab 01 ffffffff",
+        ),
+        (
+            PeerMessage::Revalidate {
+                session,
+                timeout_ms: 4000,
+                condition: Some(Condition { after: 7, attempt: 1 }),
+            },
+            Leader,
+            "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 \
+             00000001 00000009 636f6e646974696f6e 00000003 372c31",
         ),
         (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
     ]

@@ -14,12 +14,13 @@ use crate::config::Mode;
 use crate::io::{
     Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput,
 };
-use crate::request::{Client, MOVE_XID, Origin, SessionId};
+use crate::request::{Client, Origin, SessionId, is_move_xid};
 use crate::roles::leader_state::{InFlightProposal, LeaderState};
 use crate::roles::learner_state::LearnerState;
 use crate::roles::reaper::Reaper;
 use crate::sessions::forwarded::{Forwarded, ForwardedWrites, Handling};
 use crate::sessions::lease;
+use crate::sessions::recent_writes::RecentWrites;
 use crate::sessions::session_tracker::SessionTracker;
 
 impl Replica {
@@ -85,10 +86,12 @@ impl Replica {
             }
             zab::Output::SetAside(part) => LogTask::SetAside(part).into(),
             zab::Output::Truncate { after } => {
+                self.recent_writes.truncate(after);
                 let rebuild = self.prepare_truncation(after, outputs);
                 LogTask::Truncate { after, rebuild }.into()
             }
             zab::Output::InstallSnapshot { zxid } => {
+                self.recent_writes = RecentWrites::default();
                 let tree = Box::new(self.incoming.start_installing().freeze());
                 LogTask::InstallSnapshot { zxid, tree }.into()
             }
@@ -117,6 +120,9 @@ impl Replica {
     fn append(&mut self, append: AppendId, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {
         if let Some(source) = &mut self.source {
             source.check.on_appended(zxid, &payload);
+        }
+        if self.config.mode == Mode::Ensemble {
+            self.recent_writes.push(&payload);
         }
         outputs.push(LogTask::Append { append, zxid, payload }.into());
     }
@@ -301,7 +307,8 @@ impl Replica {
         let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
         let writes = self.forwarded()?;
         let answered = writes.take_answered(header);
-        let is_refusal = result.err() == ErrorCode::SessionMoved.code() && header.cxid != MOVE_XID;
+        let is_refusal =
+            result.err() == ErrorCode::SessionMoved.code() && !is_move_xid(header.cxid);
         if answered.is_none() && !is_refusal && writes.on_foreign_transaction(session, zxid) {
             report_move(header, outputs);
         }
@@ -373,7 +380,7 @@ impl Replica {
                     );
                     (client, xid, op, audited)
                 }
-                _ if header.cxid == MOVE_XID => return report_move(header, outputs),
+                _ if is_move_xid(header.cxid) => return report_move(header, outputs),
                 _ => return,
             },
             Role::Looking | Role::Learner(_) => match self.take_forwarded(header, &result, outputs)

@@ -1,6 +1,7 @@
 //! Creates and resumes sessions for the handshakes of local clients.
 
 use jute::OpCode;
+use jute::moves::Condition;
 use jute::password::session_password as derived_password;
 use subtle::ConstantTimeEq as _;
 
@@ -50,6 +51,10 @@ impl Replica {
         if self.is_read_only() {
             return outputs.push(Output::Shard(self.resume_read_only(client, &connect)));
         }
+        let condition = connect.condition;
+        if matches!(self.role, Role::Leader(_)) && !self.holds(session, condition) {
+            return outputs.push(Output::Shard(ShardOutput::Outdated { client }));
+        }
         if let Role::Leader(leader) = &mut self.role {
             // Change the owner first, so that the session's queued writes become small error
             // transactions. A client could otherwise exceed the proposal window by reconnecting
@@ -69,10 +74,10 @@ impl Replica {
                         self.defer_handshake(client, Handshake::Refused, outputs);
                     }
                 } else if self.config.features.hold_ms == 0
-                    && self.resumption_request(session).is_none()
+                    && self.resumption_request(session, condition).is_none()
                 {
                     self.finish_handshake(client, resumed, outputs);
-                } else if self.log_resumption(now, session, outputs) {
+                } else if self.log_resumption(now, session, condition, outputs) {
                     self.defer_handshake(client, resumed, outputs);
                 } else {
                     outputs.push(Output::Shard(ShardOutput::Undecided { client }));
@@ -80,10 +85,15 @@ impl Replica {
             }
             Role::Learner(learner) => {
                 learner.revalidate(client, connect);
-                let message = PeerMessage::Revalidate { session, timeout_ms };
+                let message = PeerMessage::Revalidate { session, timeout_ms, condition };
                 outputs.push(PeerTask::Send { link: learner.link, message }.into());
             }
         }
+    }
+
+    /// Whether this leader may grant a resumption with `condition`, given its proposals so far.
+    pub(super) fn holds(&self, session: SessionId, condition: Option<Condition>) -> bool {
+        condition.is_none_or(|it| self.recent_writes.allows(session, it))
     }
 
     /// Answers a handshake on the leader once all proposals now in flight are applied.
@@ -116,12 +126,20 @@ impl Replica {
     ///   held.
     /// - A move is logged so that the previous server does not send the session's old writes again.
     ///   Any transaction of the session shows a move.
-    fn resumption_request(&self, session: SessionId) -> Option<Request> {
+    /// - Each attempt of a proxy is logged, so that its earlier attempts are refused.
+    fn resumption_request(
+        &self,
+        session: SessionId,
+        condition: Option<Condition>,
+    ) -> Option<Request> {
         let Role::Leader(leader) = &self.role else { return None };
         if self.config.mode == Mode::Ensemble
             && let Some(timeout_ms) = leader.tracker.unlogged_timeout_ms(session)
         {
             return Some(Request { xid: MOVE_XID, ..create_session_request(session, timeout_ms) });
+        }
+        if let (Mode::Ensemble, Some(condition)) = (self.config.mode, condition) {
+            return Some(Request { xid: condition.xid(), ..Request::move_of(session) });
         }
         (self.config.features.hold_ms > 0 && leader.tracker.has_unlogged_move(session))
             .then(|| Request::move_of(session))
@@ -133,9 +151,10 @@ impl Replica {
         &mut self,
         now: Now,
         session: SessionId,
+        condition: Option<Condition>,
         outputs: &mut Vec<Output>,
     ) -> bool {
-        let Some(request) = self.resumption_request(session) else { return true };
+        let Some(request) = self.resumption_request(session, condition) else { return true };
         let (Role::Leader(leader), Some(_)) = (&mut self.role, self.zab.next_zxid()) else {
             return false;
         };

@@ -2,6 +2,7 @@
 //! and snapshots.
 
 use bytes::Bytes;
+use jute::moves::Condition;
 use jute::quorum::{SessionTouch, decode_touches};
 use jute::txn::TxnHeader;
 use jute::{Decode as _, OpCode, Reader};
@@ -79,11 +80,11 @@ impl Replica {
             PeerMessage::Request(request, order) => {
                 self.submit(now, Origin::Learner(link, order), None, request, outputs);
             }
-            PeerMessage::Revalidate { session, timeout_ms } => {
-                self.revalidate(now, link, session, timeout_ms, outputs);
+            PeerMessage::Revalidate { session, timeout_ms, condition } => {
+                self.revalidate(now, link, session, timeout_ms, condition, outputs);
             }
-            PeerMessage::Revalidated { session, valid } => {
-                self.on_revalidated(session, valid, outputs);
+            PeerMessage::Revalidated { session, valid, checked } => {
+                self.on_revalidated(session, valid, checked, outputs);
             }
             PeerMessage::Sync => {
                 let Role::Learner(learner) = &mut self.role else {
@@ -126,9 +127,25 @@ impl Replica {
     }
 
     /// Completes a learner's handshake with the leader's response to REVALIDATE.
-    fn on_revalidated(&mut self, session: SessionId, valid: bool, outputs: &mut Vec<Output>) {
+    fn on_revalidated(
+        &mut self,
+        session: SessionId,
+        valid: bool,
+        checked: Option<Condition>,
+        outputs: &mut Vec<Output>,
+    ) {
         let Role::Learner(learner) = &mut self.role else { return };
         let Some((client, connect)) = learner.take_revalidation(session) else { return };
+        if checked.is_some() && !valid {
+            if learner.writes.is_bound(client, session) {
+                learner.writes.unbind(session);
+            }
+            // During a leadership transfer, the response may be that to a later handshake.
+            return outputs.push(Output::Shard(match checked == connect.condition {
+                true => ShardOutput::Outdated { client },
+                false => ShardOutput::Undecided { client },
+            }));
+        }
         let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
         learner.writes.on_revalidated(client, session, self.zab.committed());
         if !valid {
@@ -152,15 +169,22 @@ impl Replica {
         link: LinkId,
         session: SessionId,
         timeout_ms: i32,
+        condition: Option<Condition>,
         outputs: &mut Vec<Output>,
     ) {
         if !self.passwords.may_revalidate(link, session) {
-            return self.answer_revalidation(link, session, false, outputs);
+            return self.answer_revalidation(link, session, false, None, outputs);
         }
-        self.flush_session_queue(now, session, outputs);
+        if self.holds(session, condition) {
+            self.flush_session_queue(now, session, outputs);
+        }
+        // The flush may have proposed a write of the session.
+        if !self.holds(session, condition) {
+            return self.answer_revalidation(link, session, false, condition, outputs);
+        }
         let Role::Leader(leader) = &mut self.role else { return };
         if leader.preparing.is_some() {
-            let message = PeerMessage::Revalidate { session, timeout_ms };
+            let message = PeerMessage::Revalidate { session, timeout_ms, condition };
             return leader.handshakes.push_back(Input::Message { link, message });
         }
         leader.tracker.move_to(session, Owner::Learner(link));
@@ -170,14 +194,14 @@ impl Replica {
         }
         let valid = leader.tracker.resume(now.monotonic, session, timeout_ms);
         let can_answer = match valid {
-            true => self.log_resumption(now, session, outputs),
+            true => self.log_resumption(now, session, condition, outputs),
             false => self.close_unknown_session(now, session, outputs),
         };
         if can_answer {
-            self.answer_revalidation(link, session, valid, outputs);
+            self.answer_revalidation(link, session, valid, condition.filter(|_| valid), outputs);
         } else if let Role::Leader(leader) = &mut self.role {
             // The leadership transfer may fail.
-            let message = PeerMessage::Revalidate { session, timeout_ms };
+            let message = PeerMessage::Revalidate { session, timeout_ms, condition };
             leader.handshakes.push_back(Input::Message { link, message });
         }
     }
@@ -187,11 +211,16 @@ impl Replica {
         link: LinkId,
         session: SessionId,
         valid: bool,
+        checked: Option<Condition>,
         outputs: &mut Vec<Output>,
     ) {
         let Role::Leader(leader) = &mut self.role else { return };
         let barrier = Barrier { after: self.zab.last_logged(), round: None };
-        leader.deferred.push_message(link, barrier, PeerMessage::Revalidated { session, valid });
+        leader.deferred.push_message(
+            link,
+            barrier,
+            PeerMessage::Revalidated { session, valid, checked },
+        );
         self.release_messages(link, self.zab.committed(), outputs);
     }
 

@@ -140,6 +140,10 @@ impl ShardState {
                 self.reply(connection, xid, 0, Some(SaslToken { token }));
                 return Ok(());
             }
+            ("ip", token @ Some(moves::REQUEST_2)) if connection.pending.is_empty() => {
+                self.reply(connection, xid, 0, Some(SaslToken { token }));
+                return Ok(());
+            }
             // These identities come from the socket, so the request has no effect.
             ("ip", _) => Ok(()),
             ("x509", _) if connection.auth.iter().any(|id| id.scheme == "x509") => Ok(()),

@@ -5,6 +5,7 @@
 //! like a shard on another thread. It reports this to the core, which does not start its next chunk
 //! until the shard has caught up.
 
+use jute::moves::OUTDATED_TIMEOUT_MS;
 use tree::{DataTree, WatchTable};
 
 use super::Shard;
@@ -161,7 +162,10 @@ impl Shard {
             ShardOutput::Established { client, session, timeout_ms, password } => {
                 self.on_established(client.connection, session, timeout_ms, &password);
             }
-            ShardOutput::Refused { client } => self.on_refused(client.connection),
+            ShardOutput::Refused { client } => self.on_refused(client.connection, 0),
+            ShardOutput::Outdated { client } => {
+                self.on_refused(client.connection, OUTDATED_TIMEOUT_MS)
+            }
             ShardOutput::Undecided { client } => self.close(client.connection),
             ShardOutput::Reply { client, xid, zxid, outcome } => {
                 if !self.state.admission.discard_if_abandoned(client.connection)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use jute::keeper::XID_64_VERSION;
+use jute::moves::Condition;
 use jute::request::ConnectRequest;
 use jute::response::ConnectResponse;
 use jute::{Decode, Encode, OpCode, Reader, Trailing};
@@ -24,7 +25,8 @@ impl ShardState {
         connection: &mut Connection,
         frame: &Bytes,
     ) -> Result<(), ProtocolError> {
-        let request = ConnectRequest::decode(&mut Reader::new(frame))?;
+        let reader = &mut Reader::new(frame);
+        let request = ConnectRequest::decode(reader)?;
         self.counters.handshakes += 1;
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;
@@ -56,6 +58,7 @@ impl ShardState {
             session,
             password: Bytes::copy_from_slice(request.password.unwrap_or_default()),
             has_seen_zxid: request.last_zxid_seen > 0,
+            condition: Condition::of_trailer(reader.rest()),
         };
         self.outbox.send(Input::Connect { client: self.client(connection), connect });
         Ok(())
@@ -128,14 +131,14 @@ impl Shard {
     ///
     /// An attempt to resume a session gets an all-zero response first, which means that the session
     /// has expired. An attempt to create a session gets no response, so that the client retries:
-    /// zeros would make it give up permanently.
-    pub(super) fn on_refused(&mut self, id: ConnectionId) {
+    /// zeros would make it give up permanently. Only a proxy gets another `timeout_ms` than 0.
+    pub(super) fn on_refused(&mut self, id: ConnectionId, timeout_ms: i32) {
         let Some((connection, kind)) = handshaking(&mut self.connections, id) else {
             return;
         };
         self.state.sample_handshake(connection, kind, true);
         if kind == ConnectKind::Resume {
-            self.state.write_connect_response(connection, SessionId(0), 0, &[0; 16]);
+            self.state.write_connect_response(connection, SessionId(0), timeout_ms, &[0; 16]);
         }
         self.state.close(connection);
     }

@@ -132,7 +132,7 @@ fn set_data_as_super() -> PeerMessage {
 }
 
 fn revalidate() -> PeerMessage {
-    PeerMessage::Revalidate { session: SessionId(1), timeout_ms: 5000 }
+    PeerMessage::Revalidate { session: SessionId(1), timeout_ms: 5000, condition: None }
 }
 
 fn touch() -> PeerMessage {

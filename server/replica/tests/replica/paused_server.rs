@@ -54,7 +54,13 @@ fn check_session_survives_pause_until(resumed_ms: u64) {
     let (mut replica, _tree, _outputs) = crate::common::start(config, at(0));
     let client = Client { shard: ShardId(0), connection: ConnectionId(0) };
     let (session, password) = (SessionId(0), Bytes::new());
-    let connect = Connect { timeout_ms: TIMEOUT_MS, session, password, has_seen_zxid: false };
+    let connect = Connect {
+        timeout_ms: TIMEOUT_MS,
+        session,
+        password,
+        has_seen_zxid: false,
+        condition: None,
+    };
     let outputs = handle(&mut replica, 0, Input::Connect { client, connect });
     let session = outputs.iter().find_map(|output| match output {
         Output::Shard(ShardOutput::Established { session, .. }) => Some(*session),

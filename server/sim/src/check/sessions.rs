@@ -44,6 +44,11 @@ impl Check {
             &mut self.servers[host];
         match input {
             Input::Touched { sessions } => touched_at.extend(sessions.iter().map(|it| (*it, now))),
+            // A condition may fail, and the handshake is then no activity.
+            Input::Connect { connect, .. } if connect.condition.is_some() => {}
+            Input::Message {
+                message: PeerMessage::Revalidate { condition: Some(_), .. }, ..
+            } => {}
             Input::Connect { connect, .. } => drop(touched_at.insert(connect.session, now)),
             // An attempt to resume a local session on another server does not keep it alive.
             Input::Message { message: PeerMessage::Revalidate { session, .. }, .. }

@@ -127,7 +127,7 @@ impl Model {
         if session == 0 {
             return self.check_reaper(context, verdict).map(|()| Vec::new());
         }
-        if xid == replica::request::MOVE_XID
+        if replica::request::is_move_xid(xid)
             && *verdict == Verdict::Refused(ErrorCode::SessionMoved.code())
         {
             return Ok(Vec::new());

@@ -101,7 +101,13 @@ impl Process {
     pub(super) fn create(&mut self, name: &str, xid: i32) {
         let Some(session) = self.session else {
             let (session, password) = (SessionId(0), bytes::Bytes::new());
-            let connect = Connect { timeout_ms: 4_000, session, password, has_seen_zxid: false };
+            let connect = Connect {
+                timeout_ms: 4_000,
+                session,
+                password,
+                has_seen_zxid: false,
+                condition: None,
+            };
             return self.inbox.push_back(Input::Connect { client: CLIENT, connect });
         };
         let (acl, flags) = (Some(vec![GivenAcl::OPEN]), CreateMode::Persistent.code());

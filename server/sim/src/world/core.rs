@@ -323,7 +323,7 @@ impl World {
                         return;
                     }
                 }
-                PeerMessage::Revalidated { session, valid }
+                PeerMessage::Revalidated { session, valid, .. }
                     if injected_bug == InjectedBug::SessionUnknownUntilDurable =>
                 {
                     *valid &= process.tree.read().session_timeout_ms(session.0).is_some();

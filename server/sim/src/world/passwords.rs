@@ -61,6 +61,7 @@ impl World {
             session: SessionId(session),
             password: Bytes::copy_from_slice(&password),
             has_seen_zxid: false,
+            condition: None,
         };
         let host = self.random.below(self.hosts.len() as u64) as usize;
         let input = Input::Connect { client: WRONG_PASSWORD_CLIENT, connect };

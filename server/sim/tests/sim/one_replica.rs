@@ -173,7 +173,7 @@ impl Server {
         let of = |output: &Output| match output {
             Output::Peer(PeerTask::Send {
                 link,
-                message: PeerMessage::Revalidated { session, valid },
+                message: PeerMessage::Revalidated { session, valid, .. },
             }) if *link == to => Some((*session, *valid)),
             _ => None,
         };
@@ -255,7 +255,8 @@ impl Server {
     fn connect(&mut self, client: Client, session: SessionId) {
         let password = jute::password::session_password(session.0);
         let password = Bytes::copy_from_slice(&password);
-        let connect = Connect { timeout_ms: 1_000, session, password, has_seen_zxid: false };
+        let connect =
+            Connect { timeout_ms: 1_000, session, password, has_seen_zxid: false, condition: None };
         self.handle(Input::Connect { client, connect });
     }
 
@@ -358,7 +359,7 @@ fn session_still_expires_after_a_rejected_close() {
     let (mut leader, link) = Server::with_observer();
     leader.connect(client(1), SessionId(0));
     let session = leader.session_of(client(1));
-    let message = PeerMessage::Revalidate { session, timeout_ms: 1_000 };
+    let message = PeerMessage::Revalidate { session, timeout_ms: 1_000, condition: None };
     leader.handle(Input::Message { link, message });
     leader.handle(Input::Request { client: client(1), request: close(session, 5), reads: None });
     assert!(matches!(leader.replies(client(1))[..], [(5, outcome)] if is_moved(outcome)));
@@ -394,7 +395,7 @@ fn late_reply_does_not_move_the_session_back() {
         request: create(session, 1, "/a"),
         reads: None,
     });
-    let message = PeerMessage::Revalidate { session, timeout_ms: 1_000 };
+    let message = PeerMessage::Revalidate { session, timeout_ms: 1_000, condition: None };
     leader.handle(Input::Message { link, message });
     leader.release();
     leader.handle(Input::Message {
@@ -426,7 +427,7 @@ fn session_committed_before_the_leader_logged_it_can_move() {
     for link in [first, second] {
         leader.receive(link, Message::Ack { zxid });
     }
-    let message = PeerMessage::Revalidate { session, timeout_ms: 1_000 };
+    let message = PeerMessage::Revalidate { session, timeout_ms: 1_000, condition: None };
     leader.handle(Input::Message { link: second, message });
     assert_eq!(leader.revalidated(second), [(session, true)]);
     // The session stays with the second server after the leader's disk has caught up.
@@ -444,7 +445,7 @@ fn learner_reports_sessions_that_it_has_not_applied_yet() {
     let (mut learner, link) = Server::following();
     let session = SessionId(0x0300_0000_0000_0001);
     learner.connect(client(9), session);
-    let message = PeerMessage::Revalidated { session, valid: true };
+    let message = PeerMessage::Revalidated { session, valid: true, checked: None };
     learner.handle(Input::Message { link, message });
     learner.handle(Input::Touched { sessions: vec![session] });
     learner.receive(link, Message::Ping { zxid: Zxid::ZERO, sessions: Bytes::new() });
@@ -473,7 +474,7 @@ fn request_is_not_answered_by_an_older_one_with_the_same_xid() {
     learner.receive(link, Message::Propose { zxid: old, payload });
     // The client reconnects here and uses xid 1 again.
     learner.connect(client(9), session);
-    let message = PeerMessage::Revalidated { session, valid: true };
+    let message = PeerMessage::Revalidated { session, valid: true, checked: None };
     learner.handle(Input::Message { link, message });
     assert_eq!(learner.session_of(client(9)), session);
     learner.handle(Input::Request {
@@ -505,7 +506,7 @@ fn learner_does_not_forward_malformed_requests() {
     let whole = create(session, 1, "/a");
     let (here, mut sent) = (client(1), 0);
     server.connect(here, session);
-    let message = PeerMessage::Revalidated { session, valid: true };
+    let message = PeerMessage::Revalidated { session, valid: true, checked: None };
     server.handle(Input::Message { link, message });
     for cut in 0..whole.body.len() {
         for op in [OpCode::Create, OpCode::Create2, OpCode::CreateTtl, OpCode::CreateContainer] {

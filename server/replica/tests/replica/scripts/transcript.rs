@@ -34,7 +34,7 @@ pub(crate) fn message_text(message: &PeerMessage) -> Option<String> {
         PeerMessage::Revalidate { session, .. } => {
             format!("REVALIDATE session {}", wire::session(session.0))
         }
-        PeerMessage::Revalidated { session, valid } => {
+        PeerMessage::Revalidated { session, valid, .. } => {
             let word = if *valid { "alive" } else { "gone" };
             format!("REVALIDATE session {}: {word}", wire::session(session.0))
         }

@@ -1,0 +1,99 @@
+//! The sessions of the newest logged transactions, with which a leader checks a [`Condition`].
+//!
+//! Every member keeps them, because any may lead next. An idle session takes no memory here.
+
+use std::collections::VecDeque;
+
+use jute::moves::Condition;
+use jute::txn::TxnHeader;
+use jute::{Decode as _, ErrorCode, OpCode, Reader};
+use zab::Zxid;
+
+use crate::request::{SessionId, is_move_xid};
+
+/// The most transactions that are kept. They take 1.5 MiB, and are searched in under 0.1 ms.
+const LEN_MAX: usize = 1 << 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct RecentWrites {
+    entries: VecDeque<Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    zxid: i64,
+    session: i64,
+    /// The attempt of a proxy's move, or `None` for a write or a client's own resumption.
+    attempt: Option<i32>,
+}
+
+impl RecentWrites {
+    /// Records the next transaction of the log.
+    pub(crate) fn push(&mut self, payload: &[u8]) {
+        let reader = &mut Reader::new(payload);
+        let Ok(TxnHeader { client_id, cxid, zxid, op, .. }) = TxnHeader::decode(reader) else {
+            return;
+        };
+        let is_moved =
+            op == OpCode::Error && i32::decode(reader) == Ok(ErrorCode::SessionMoved.code());
+        // A write from the session's previous server is refused, and its client gets no response.
+        if is_moved && !is_move_xid(cxid) {
+            return;
+        }
+        if self.entries.len() == LEN_MAX {
+            self.entries.pop_front();
+        }
+        let attempt = if is_moved { Condition::attempt_of(cxid) } else { None };
+        self.entries.push_back(Entry { zxid, session: client_id, attempt });
+    }
+
+    /// Forgets the transactions that the log has lost.
+    pub(crate) fn truncate(&mut self, after: Zxid) {
+        self.entries.truncate(self.entries.partition_point(|it| it.zxid <= after.0));
+    }
+
+    /// Whether no known transaction contradicts `condition`.
+    pub(crate) fn allows(&self, session: SessionId, condition: Condition) -> bool {
+        let later = self.entries.iter().rev().take_while(|it| it.zxid > condition.after);
+        let mut own = later.filter(|it| it.session == session.0);
+        own.all(|it| it.attempt.is_some_and(|attempt| attempt < condition.attempt))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jute::Encode as _;
+
+    use super::*;
+    use crate::request::MOVE_XID;
+
+    fn push(writes: &mut RecentWrites, client_id: i64, cxid: i32, zxid: i64, code: ErrorCode) {
+        let header = TxnHeader { client_id, cxid, zxid, time_ms: 0, op: OpCode::Error };
+        writes.push(&[header.to_bytes(), code.code().to_bytes()].concat());
+    }
+
+    fn condition(after: i64, attempt: i32) -> Condition {
+        Condition { after, attempt }
+    }
+
+    #[test]
+    fn only_refusals_and_earlier_attempts_may_follow_a_condition() {
+        let (moved, xid) = (ErrorCode::SessionMoved, |attempt| condition(0, attempt).xid());
+        for (session, cxid, code, is_allowed) in [
+            (2, 7, ErrorCode::NoNode, true),
+            (1, 7, ErrorCode::NoNode, false),
+            (1, 7, moved, true),
+            (1, MOVE_XID, moved, false),
+            (1, xid(0), moved, true),
+            (1, xid(0), ErrorCode::NoNode, false),
+            (1, xid(2), moved, false),
+        ] {
+            let mut writes = RecentWrites::default();
+            push(&mut writes, session, cxid, 6, code);
+            assert_eq!(writes.allows(SessionId(1), condition(5, 1)), is_allowed, "{cxid} {code}");
+            assert!(writes.allows(SessionId(1), condition(6, 1)));
+            writes.truncate(Zxid(5));
+            assert!(writes.allows(SessionId(1), condition(5, 1)));
+        }
+    }
+}
