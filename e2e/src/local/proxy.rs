@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use proxy::{Proxy, Stats};
+use proxy::{Proxy, Stats, Upstream};
 
 use crate::background::Background;
 
@@ -25,6 +25,11 @@ impl LocalProxy {
         let background = Background::new()?;
         let (address, proxy) = background.runtime().block_on(workload::proxied::start(servers))?;
         Ok(Self { address, proxy, _background: background })
+    }
+
+    /// Makes the proxy try the other members when all of `servers` fail, as with `--server`.
+    pub fn learn_members(&self, servers: &str) {
+        self.proxy.set_upstream(Upstream { learns_members: true, ..Upstream::plain(servers) });
     }
 
     /// Returns the proxy's counters.

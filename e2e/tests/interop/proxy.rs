@@ -6,10 +6,11 @@ use std::time::Duration;
 use ::proxy::Reason;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::proxy::LocalProxy;
+use e2e::local::reconfigurable::Change;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
 use jute::OpCode;
-use jute::request::{ReadRequest, SetDataRequest};
+use jute::request::{AuthPacket, ReadRequest, SetDataRequest};
 use testkit::raw_client::RawClient;
 use testkit::wait::poll_for;
 
@@ -124,4 +125,28 @@ fn resume_that_a_paused_server_passes_on_late_has_no_effect() {
     ensemble.running(paused).unwrap().resume().unwrap();
     write(&mut RawClient::connect(ensemble.address(paused).parse().unwrap(), 40_000).unwrap());
     clients.iter_mut().for_each(write);
+}
+
+#[test]
+fn session_outlives_the_replacement_of_all_members() {
+    let mut ensemble = Ensemble::reconfigurable("proxy-replaced", &[Zab; 6]).unwrap();
+    ensemble.set(&[1, 2, 3, 4, 5, 6], "maxSessionTimeout", "40000");
+    (1..=3).for_each(|id| ensemble.start_among(id, &[1, 2, 3]).unwrap());
+    ensemble.wait_until_new_leader(&[1, 2, 3]).unwrap();
+    let given = ensemble.addresses(&[1, 2, 3]);
+    let proxy = LocalProxy::start(&given).unwrap();
+    proxy.learn_members(&given);
+    let mut client = connect(&proxy);
+    let login = AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(b"super:secret") };
+    assert_eq!(client.call(OpCode::Auth, &login).unwrap().err, 0);
+    for (old, new) in [(1, 4), (2, 5), (3, 6)] {
+        ensemble.start_among(new, &[old, old + 1, old + 2, new]).unwrap();
+        ensemble.wait_until_serving(&[new]).unwrap();
+        let (line, id) = (ensemble.member_line(new, "participant"), old.to_string());
+        let change = Change { joining: Some(&line), leaving: Some(&id), ..Change::NONE };
+        assert_eq!(client.call(OpCode::Reconfig, &change.request()).unwrap().err, 0);
+        ensemble.terminate(old).unwrap();
+        write(&mut client);
+    }
+    assert!(proxy.stats().closes.is_empty());
 }

@@ -57,7 +57,10 @@ impl Command {
             connect_timeout_ms: session.connect_timeout.as_millis() as u64,
             request_bytes_max: self.max_request_bytes,
         };
-        let proxy = Proxy::new(self.upstream(&endpoint)?, settings);
+        // The addresses of a binding follow the members, and a forwarded port is the only route.
+        let options = invocation.connection.clone().with_environment()?;
+        let learns_members = options.names_only_servers() && !invocation.is_on_kubernetes();
+        let proxy = Proxy::new(self.upstream(&endpoint, learns_members)?, settings);
         let stop = service::stop_signal(&runtime)?;
         service::start_logging(LOG_FILTER, invocation.console.is_json());
         // Each client takes two descriptors. If this fails, the log reports each refused client.
@@ -79,7 +82,6 @@ impl Command {
         // Finding the servers again would forward more ports.
         if !invocation.is_on_kubernetes() {
             password::stop_prompting();
-            let options = invocation.connection.clone().with_environment()?;
             let proxy = proxy.clone();
             std::thread::spawn(move || self.reload(&options, &proxy));
         }
@@ -100,8 +102,9 @@ impl Command {
         loop {
             std::thread::sleep(RELOAD_INTERVAL);
             let endpoint = options.locate().and_then(|endpoint| options.secure(endpoint));
-            let result =
-                endpoint.and_then(|it| self.upstream(&it)).map(|it| proxy.set_upstream(it));
+            let result = endpoint
+                .and_then(|it| self.upstream(&it, options.names_only_servers()))
+                .map(|it| proxy.set_upstream(it));
             match (std::mem::replace(&mut has_failed, result.is_err()), result) {
                 (false, Err(error)) => {
                     tracing::warn!("the proxy keeps its previous connection settings: {error:#}");
@@ -112,7 +115,7 @@ impl Command {
         }
     }
 
-    fn upstream(&self, endpoint: &Endpoint) -> Result<Upstream> {
+    fn upstream(&self, endpoint: &Endpoint, learns_members: bool) -> Result<Upstream> {
         let Endpoint { servers, tls, sasl, digest, previous_password, .. } = endpoint;
         let has_identity = sasl.is_some()
             || digest.is_some()
@@ -142,7 +145,7 @@ impl Command {
             sasl: sasl.as_ref().map(|it| sasl::Login::new(&it.user, it.password.expose_secret())),
             digests: digests.collect(),
         };
-        Ok(Upstream { servers: servers.clone(), tls: tls.clone(), credentials })
+        Ok(Upstream { servers: servers.clone(), tls: tls.clone(), credentials, learns_members })
     }
 
     /// Whether the proxy would connect to itself, as it would with both defaults.

@@ -127,6 +127,8 @@ numbers! {
         Restored = 2,
         /// [`Message::Refused`].
         Refused = 3,
+        /// [`Message::Members`].
+        Members = 4,
     }
 }
 
@@ -141,6 +143,8 @@ pub enum Message<'a> {
     Restored,
     /// The session cannot move, and the server closes the connection.
     Refused(Obstacle),
+    /// The text of `/zookeeper/config`. After [`REQUEST_2`], a server sends it when it changes.
+    Members(&'a [u8]),
 }
 
 impl Encode for Message<'_> {
@@ -159,6 +163,10 @@ impl Encode for Message<'_> {
                 MessageType::Refused.encode(out);
                 obstacle.encode(out);
             }
+            Self::Members(text) => {
+                MessageType::Members.encode(out);
+                text.encode(out);
+            }
         }
     }
 }
@@ -170,6 +178,7 @@ impl<'a> Decode<'a> for Message<'a> {
             MessageType::GoAway => Self::GoAway(Decode::decode(reader)?),
             MessageType::Restored => Self::Restored,
             MessageType::Refused => Self::Refused(Decode::decode(reader)?),
+            MessageType::Members => Self::Members(reader.buffer()?.unwrap_or_default()),
         })
     }
 }

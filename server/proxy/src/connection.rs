@@ -36,6 +36,8 @@ struct Connection {
     number: u64,
     relay: Relay,
     client: Socket,
+    /// The port on which the proxy listens.
+    own_port: u16,
     server: Server,
     /// The server that was dialed last.
     address: String,
@@ -52,6 +54,7 @@ pub(crate) async fn serve(proxy: Arc<Proxy>, number: u64, client: TcpStream) {
         relay: Relay::new(proxy.now_ms(), proxy.settings),
         proxy,
         number,
+        own_port: client.local_addr().map_or(0, |it| it.port()),
         client: Socket(Box::new(client)),
         server: Server::None,
         address: String::new(),
@@ -124,7 +127,7 @@ impl Connection {
             self.tried = Vec::from_iter(self.tried.pop());
         }
         let (upstream, dialer) = (self.proxy.upstream(), self.proxy.dialer.clone());
-        let address = self.proxy.choose(&upstream, &mut self.tried);
+        let address = self.proxy.choose(&upstream, &mut self.tried, is_first);
         self.address.clone_from(&address);
         self.server = Server::Dialing(Box::pin(async move {
             let mut random = [0; 16];
@@ -187,6 +190,9 @@ impl Connection {
             Poll::Ready(Ok(None)) => {
                 let was_granted = self.relay.is_granted();
                 self.relay.on_server_input(now_ms, buffer.filled());
+                if let Some(members) = self.relay.take_members() {
+                    self.proxy.learn(members, &self.address, self.own_port);
+                }
                 if self.relay.is_granted() && !was_granted {
                     self.proxy.owners.lock().on_granted(self.number, &self.relay);
                 }

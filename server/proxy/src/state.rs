@@ -1,5 +1,6 @@
 //! What all connections of a proxy share.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -17,6 +18,8 @@ pub struct Upstream {
     pub tls: Option<client::Tls>,
     /// The login that every session gets.
     pub credentials: Credentials,
+    /// Whether the members' own addresses are tried when all of `servers` have failed.
+    pub learns_members: bool,
 }
 
 impl Upstream {
@@ -74,11 +77,34 @@ impl Proxy {
     }
 
     /// Calls [`Servers::choose`]. Without any server, the address is empty and its dial fails.
-    pub(crate) fn choose(&self, upstream: &Upstream, tried: &mut Vec<String>) -> String {
-        self.servers.lock().choose(self.now_ms(), &upstream.servers, tried).unwrap_or_default()
+    pub(crate) fn choose(
+        &self,
+        upstream: &Upstream,
+        tried: &mut Vec<String>,
+        is_first: bool,
+    ) -> String {
+        let choose = if is_first { Servers::choose } else { Servers::choose_again };
+        choose(&mut self.servers.lock(), self.now_ms(), &upstream.servers, tried)
+            .unwrap_or_default()
+    }
+
+    /// Records the members that `server` has reported. A loopback address means something only on
+    /// that server's host, and even there it may be the proxy's own, which has `own_port`.
+    pub(crate) fn learn(&self, mut members: Vec<String>, server: &str, own_port: u16) {
+        if self.upstream().learns_members {
+            let is_local = loopback_port(server).is_some();
+            members.retain(|it| loopback_port(it).is_none_or(|port| is_local && port != own_port));
+            self.servers.lock().learned = members;
+        }
     }
 
     pub(crate) fn avoid(&self, server: &str, for_ms: u64) {
         self.servers.lock().avoid(server.to_owned(), self.now_ms() + for_ms);
     }
+}
+
+/// Returns the port of a loopback address.
+fn loopback_port(address: &str) -> Option<u16> {
+    let address: SocketAddr = address.replace("localhost:", "127.0.0.1:").parse().ok()?;
+    address.ip().is_loopback().then(|| address.port())
 }

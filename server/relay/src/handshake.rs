@@ -142,6 +142,7 @@ impl Handshake {
         }
         if reply.is_move() {
             return match (Message::decode_all(body)?, self.step) {
+                (message, step) if session.on_report(&message) => Ok(step),
                 (Message::Restored, Step::Restored) => Ok(Step::Done(Support::Moves)),
                 (Message::Refused(obstacle), _) => Err(obstacle.into()),
                 _ => Err(Reason::NoServer.because("the server is giving up its clients")),

@@ -101,6 +101,11 @@ impl Relay {
         self.actions.pop_front()
     }
 
+    /// Returns the members' client addresses, if a server has reported them since the last call.
+    pub fn take_members(&mut self) -> Option<Vec<String>> {
+        self.session.members.take()
+    }
+
     /// Returns the id of the session, or 0 if there is none yet.
     #[must_use]
     pub fn session_id(&self) -> i64 {
@@ -359,6 +364,7 @@ impl Relay {
 
     fn receive_move(&mut self, now_ms: u64, body: &[u8]) -> Result<(), Close> {
         match Message::decode_all(body)? {
+            message if self.session.on_report(&message) => Ok(()),
             Message::Watches(_) => self.session.keep(body),
             Message::GoAway(go_away) => {
                 self.session.keep(body)?;
@@ -369,9 +375,7 @@ impl Relay {
                 Ok(())
             }
             Message::Refused(obstacle) => Err(obstacle.into()),
-            Message::Restored => {
-                Err(Reason::Malformed.because("the server confirmed a move twice"))
-            }
+            _ => Err(Reason::Malformed.because("the server confirmed a move twice")),
         }
     }
 

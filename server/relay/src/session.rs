@@ -2,13 +2,14 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use jute::keeper::XID_64_VERSION;
-use jute::moves::Condition;
+use jute::moves::{Condition, Message};
 use jute::request::{ConnectRequest, xid};
 use jute::response::ConnectResponse;
 use jute::{Decode as _, Encode as _, OpCode, Reader, Trailing, frame, moves};
 use secrecy::SecretString;
 
 use crate::io::{Close, Reason};
+use crate::members::client_addresses;
 use crate::wire::{PREFIX_BYTES, Xids};
 
 /// The limit of a connect request or its response, which have about 45 bytes.
@@ -46,6 +47,8 @@ pub(crate) struct Session {
     /// Whether the last server that got the session knows conditions. Any other one may have logged
     /// the move as the client's own, so that a condition would fail.
     pub(crate) has_conditions: bool,
+    /// The addresses that a server has reported, until the caller takes them.
+    pub(crate) members: Option<Vec<String>>,
     /// The zxid that the next server must have reached.
     seen_zxid: i64,
     /// The condition of the next attempt.
@@ -107,6 +110,13 @@ impl Session {
             self.xids.write(xid::AUTH, OpCode::Auth.code(), body, out);
         }
         self.auths.len()
+    }
+
+    /// Records a message that a server may send at any time. Returns false for any other one.
+    pub(crate) fn on_report(&mut self, message: &Message<'_>) -> bool {
+        let Message::Members(text) = message else { return false };
+        self.members = Some(client_addresses(text));
+        true
     }
 
     /// Keeps a message of the server that leaves.

@@ -325,6 +325,22 @@ fn server_that_a_client_gave_up_on_is_tried_last() {
 }
 
 #[test]
+fn reported_members_are_tried_one_at_a_time_after_all_given_addresses() {
+    let mut it = Fixture::connected();
+    let text = "server.1=a:1:2:participant;given:7\nserver.2=b:1:2:observer;0.0.0.0:7\n\
+                server.3=[fd00::1]:1:2:participant;[::]:7\nserver.4=d:1:2:participant\nversion=1";
+    assert_eq!(it.server(&message(&Message::Members(text.as_bytes()))), b"");
+    let (mut servers, mut tried, given) = (Servers::new(0), Vec::new(), ["given:7".to_owned()]);
+    servers.learned = it.relay.take_members().unwrap();
+    let order = [(); 4].map(|()| {
+        let address = servers.choose_again(0, &given, &mut tried).unwrap();
+        servers.avoid(address.clone(), 1_000);
+        address
+    });
+    assert_eq!(order, ["given:7", "[fd00::1]:7", "given:7", "b:7"]);
+}
+
+#[test]
 fn old_connection_of_a_client_that_has_reconnected_does_not_move() {
     let (mut owners, old, new) = (Owners::default(), Fixture::connected(), Fixture::connected());
     owners.on_granted(1, &old.relay);

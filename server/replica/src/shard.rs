@@ -48,6 +48,7 @@ mod state;
 
 mod diagnostics;
 mod memory;
+mod reports;
 mod sampling;
 
 mod authentication;

@@ -75,6 +75,11 @@ impl Options {
         self.server.is_some() || self.binding.is_some() || self.server_config.is_some()
     }
 
+    /// Whether the servers come from `--server`, without a binding.
+    pub(crate) fn names_only_servers(&self) -> bool {
+        self.server.is_some() && self.binding.is_none()
+    }
+
     pub(crate) fn has_user(&self) -> bool {
         self.user.is_some()
     }

@@ -31,6 +31,7 @@ impl Shard {
         self.grant_permits();
         self.state.admission.exchange();
         self.state.sampler.on_timer();
+        self.report_to_proxies(tree);
         if self.state.id.0 == 0 {
             self.state.proxies.expire_changes(&self.state.limits);
         }

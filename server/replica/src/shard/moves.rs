@@ -11,7 +11,7 @@ use bytes::Bytes;
 use jute::event::EventType;
 use jute::moves::{self, GoAway, Message, Obstacle, Watch, WatchType};
 use jute::request::RequestHeader;
-use jute::{Decode as _, Encode as _, Reader};
+use jute::{Decode as _, Reader};
 use tree::{Change, DataTree, WatchKind, WatchTable};
 
 use super::connection::{Connection, watcher};
@@ -118,6 +118,7 @@ impl ShardState {
         }
         // The proxy of a session that is still arriving has the previous server's messages.
         if !self.proxies.arrivals.contains_key(&connection.id) {
+            self.report_members(tree, connection);
             self.send_watches(connection);
             let go_away = GoAway {
                 zxid: tree.last_zxid(),
@@ -196,14 +197,7 @@ impl ShardState {
     }
 
     fn send_move(&mut self, connection: &mut Connection, message: &Message<'_>) {
-        let before = connection.output.allocated_bytes();
-        connection.output.response(moves::XID, 0, |body| {
-            message.encode(body.out);
-            Ok(())
-        });
-        let allocated = connection.output.allocated_bytes() - before;
-        self.memory_growth.add(allocated);
-        self.slice_cost += allocated / BYTES_PER_COST_UNIT;
+        self.slice_cost += self.write_message(connection, message) / BYTES_PER_COST_UNIT;
         self.count_sent(connection, 1);
     }
 }

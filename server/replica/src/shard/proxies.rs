@@ -1,4 +1,5 @@
-//! What a shard keeps for the connections of `zab proxy`. `shard::moves` uses it.
+//! What a shard keeps for the connections of `zab proxy`. `shard::moves` and `shard::reports` use
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,16 @@ pub(super) struct Proxies {
     pub(super) shed: BTreeSet<ConnectionId>,
     /// Those of them whose watches have not caught up yet.
     pub(super) arrivals: BTreeMap<ConnectionId, Arrival>,
+    /// The connections that have asked for reports, each with what it has got.
+    pub(super) reported: BTreeMap<ConnectionId, Reported>,
     pub(super) recent: RecentChanges,
+}
+
+/// What a proxy has got in reports.
+#[derive(Debug, Default)]
+pub(super) struct Reported {
+    /// The version of the members.
+    pub(super) members_zxid: Option<i64>,
 }
 
 /// A session that is moving to this shard.
@@ -59,5 +69,6 @@ impl Proxies {
         self.connections.remove(&id);
         self.shed.remove(&id);
         self.arrivals.remove(&id);
+        self.reported.remove(&id);
     }
 }

@@ -181,6 +181,22 @@ impl ShardState {
         connection.waiting_calls = 0;
     }
 
+    /// Appends a message for a proxy, and returns the memory that it has allocated.
+    pub(super) fn write_message(
+        &mut self,
+        to: &mut Connection,
+        message: &moves::Message<'_>,
+    ) -> usize {
+        let before = to.output.allocated_bytes();
+        to.output.response(moves::XID, 0, |body| {
+            message.encode(body.out);
+            Ok(())
+        });
+        let allocated = to.output.allocated_bytes() - before;
+        self.memory_growth.add(allocated);
+        allocated
+    }
+
     /// Schedules the connection to be flushed by the shell.
     pub(super) fn wake(&mut self, connection: &mut Connection) {
         self.outbox.wake(connection);
@@ -251,6 +267,7 @@ impl ShardState {
     /// Marks the connection to be closed once its output is written, and abandons its requests.
     pub(super) fn close(&mut self, connection: &mut Connection) {
         connection.state = ConnectionState::Closing;
+        self.proxies.reported.remove(&connection.id);
         self.abandon(connection);
         self.release_permits(connection);
         self.wake(connection);

@@ -251,6 +251,19 @@ fn connection_whose_session_has_moved_gets_no_go_away() {
 }
 
 #[test]
+fn members_are_reported_when_they_change() {
+    let mut it = Fixture::proxied(GLOBAL);
+    let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: Some(moves::REQUEST_2) };
+    it.request(xid::AUTH, OpCode::Auth.code(), &packet);
+    it.output();
+    for (version, is_reported) in [(1, true), (1, false), (2, true)] {
+        it.tree.set_config(b"a", version, 0);
+        it.shard.on_timer(&it.tree);
+        assert_eq!(it.run(9).contains(&"Members([97])".to_owned()), is_reported);
+    }
+}
+
+#[test]
 fn local_session_gets_no_go_away() {
     let mut it = Fixture::proxied(SessionId(6));
     assert_eq!([it.shard.shed(1, false), it.shard.shed(1, false)], [1, 0]);

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use jute::OpCode;
 use jute::request::{CreateRequest, DeleteRequest, GivenAcl, SetDataRequest};
 use testkit::process::TIMEOUT;
-use testkit::raw_client::exchange;
+use testkit::raw_client::{RawClient, exchange};
 
 use super::fixture::{Proxy, SESSION_TIMEOUT_MS, shed, superuser};
 use crate::command::run;
@@ -196,4 +196,19 @@ fn removal_of_a_follower_or_the_leader_is_not_noticed() {
             assert!(proxy.metric("moves_total") >= 1);
         });
     }
+}
+
+#[test]
+fn member_that_was_not_given_takes_the_session_unless_the_proxy_has_a_binding() {
+    let (mut servers, directory) = (Server::start_three(""), tempfile::tempdir().unwrap());
+    let follower = (leader(&servers) + 1) % 3;
+    let given = &mut servers[follower];
+    std::fs::write(directory.path().join("connect-string"), &given.address).unwrap();
+    let options = [["--server", &given.address], ["--binding", directory.path().to_str().unwrap()]];
+    let [learning, bound] = options.map(|it| Proxy::start(&it));
+    let mut moved = learning.connect();
+    let mut left = RawClient::connect(bound.address, 4_000).unwrap();
+    given.terminate();
+    assert_eq!(moved.call(OpCode::Sync, &"/").unwrap().err, 0);
+    assert!(left.call(OpCode::Sync, &"/").is_err());
 }
