@@ -246,6 +246,7 @@ impl World {
         shards.limits.tick_ms = profile.tick_ms;
         profile.history_bytes_max =
             shell::history_bytes_max(profile.history_bytes_max, shards.link_queue_bytes_max);
+        shards.limits.is_standalone = profile.is_standalone;
         let members = initial_members(&profile, &mut random.fork());
         let count = profile.voters + profile.observers + profile.joiners;
         let standby = options.runs_standby().then(|| Standby::new(count as usize, &members));

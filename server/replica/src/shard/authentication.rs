@@ -136,7 +136,7 @@ impl ShardState {
                 return Ok(());
             }
             ("ip", token @ Some(moves::REQUEST)) if connection.pending.is_empty() => {
-                self.proxies.connections.insert(connection.id);
+                self.proxies.add(connection.id, tree.last_zxid(), &self.limits);
                 self.reply(connection, xid, 0, Some(SaslToken { token }));
                 return Ok(());
             }

@@ -90,6 +90,8 @@ pub struct Limits {
     pub hash_seed: u64,
     /// The length of a tick in milliseconds.
     pub tick_ms: u64,
+    /// Whether the server belongs to no ensemble.
+    pub is_standalone: bool,
     /// The maximum size of a frame (`jute.maxbuffer`).
     pub frame_bytes_max: usize,
     /// The maximum size of a frame that needs no permit. A connection may always have one such
@@ -125,6 +127,7 @@ impl Default for Limits {
         Self {
             hash_seed: 0,
             tick_ms: 2000,
+            is_standalone: false,
             frame_bytes_max: 0xf_ffff,
             small_frame_bytes_max: 16 << 10,
             pending_per_connection: Load { requests: 1000, bytes: 1 << 20 },

@@ -50,9 +50,18 @@ pub(super) struct Arrival {
 
 impl Proxies {
     /// Forgets the recent changes, because the shard starts to serve a tree at `zxid`.
+    ///
+    /// A session reaches a standalone server only from that server itself. Without a proxy, it
+    /// therefore records only its first changes, for the sessions from before its restart.
     pub(super) fn start_recording(&mut self, zxid: i64, limits: &Limits) {
-        let bytes = limits.connection_bytes / RECENT_BUDGET_DIVISOR;
-        self.recent.restart(zxid, bytes.clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX));
+        let bytes = if limits.is_standalone { RECENT_BYTES_MIN } else { recent_bytes(limits) };
+        self.recent.restart(zxid, bytes, limits.is_standalone);
+    }
+
+    /// Adds a connection that has asked for a `GoAway` when the tree was at `zxid`.
+    pub(super) fn add(&mut self, id: ConnectionId, zxid: i64, limits: &Limits) {
+        self.connections.insert(id);
+        self.recent.keep(zxid, recent_bytes(limits));
     }
 
     /// Ages the recent changes of all shards by one timer call.
@@ -71,4 +80,8 @@ impl Proxies {
         self.arrivals.remove(&id);
         self.reported.remove(&id);
     }
+}
+
+fn recent_bytes(limits: &Limits) -> usize {
+    (limits.connection_bytes / RECENT_BUDGET_DIVISOR).clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX)
 }

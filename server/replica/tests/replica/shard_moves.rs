@@ -27,7 +27,11 @@ struct Fixture {
 
 impl Fixture {
     fn direct(session: SessionId) -> Self {
-        let limits = Limits { slice_cost_max: 1, connection_bytes: 1 << 20, ..Limits::default() };
+        Self::with(session, Limits::default())
+    }
+
+    fn with(session: SessionId, limits: Limits) -> Self {
+        let limits = Limits { slice_cost_max: 1, connection_bytes: 1 << 20, ..limits };
         let usage = SharedUsage::new(2);
         let [shard, other] =
             [0, 1].map(|id| Shard::sharing(ShardId(id), limits, None, usage.clone()));
@@ -51,10 +55,14 @@ impl Fixture {
 
     fn proxied(session: SessionId) -> Self {
         let mut it = Self::direct(session);
-        let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: Some(moves::REQUEST) };
-        it.request(xid::AUTH, OpCode::Auth.code(), &packet);
-        it.output();
+        it.ask(moves::REQUEST);
         it
+    }
+
+    fn ask(&mut self, request: &[u8]) {
+        let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: Some(request) };
+        self.request(xid::AUTH, OpCode::Auth.code(), &packet);
+        self.output();
     }
 
     fn core(&mut self, output: ShardOutput) {
@@ -190,6 +198,25 @@ fn gap_that_the_shard_has_forgotten_refuses_only_a_session_with_watches() {
 }
 
 #[test]
+fn standalone_server_records_only_its_first_changes_until_a_proxy_connects() {
+    for (before, after, result) in [
+        (10, 0, "Restored"),
+        (1_500, 0, "Refused(MissedEvents)"),
+        (10, 1_500, "Restored"),
+        (1_500, 1, "Restored"),
+    ] {
+        let mut it = Fixture::with(GLOBAL, Limits { is_standalone: true, ..Limits::default() });
+        it.change(before);
+        it.ask(moves::REQUEST);
+        it.change(after);
+        let zxid = it.tree.last_zxid();
+        it.arrive(Some(WatchType::Persistent), zxid - 1);
+        let event = (result == "Restored").then(|| format!("event {zxid}"));
+        assert_eq!(it.run(9), Vec::from_iter(event.into_iter().chain([result.to_owned()])));
+    }
+}
+
+#[test]
 fn replay_crosses_blocks_and_fails_if_writes_overtake_it() {
     let mut it = Fixture::proxied(GLOBAL);
     it.change(1_000);
@@ -253,9 +280,7 @@ fn connection_whose_session_has_moved_gets_no_go_away() {
 #[test]
 fn members_are_reported_when_they_change() {
     let mut it = Fixture::proxied(GLOBAL);
-    let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: Some(moves::REQUEST_2) };
-    it.request(xid::AUTH, OpCode::Auth.code(), &packet);
-    it.output();
+    it.ask(moves::REQUEST_2);
     for (version, is_reported) in [(1, true), (1, false), (2, true)] {
         it.tree.set_config(b"a", version, 0);
         it.shard.on_timer(&it.tree);

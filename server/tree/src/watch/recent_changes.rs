@@ -5,6 +5,8 @@
 //!
 //! All shards of a server process the same changes in the same order, each at its own pace. They
 //! share one log. The first shard to reach a change records it, and the others only count it.
+//!
+//! A *provisional* log stops recording when it is full, until a shard asks to keep the changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,7 +31,7 @@ pub struct ChangeCursor(u64);
 #[derive(Clone, Debug, Default)]
 pub struct RecentChanges {
     log: Arc<Mutex<Log>>,
-    /// A copy of [`Log::end`], so that a shard needs no lock for a change that is recorded.
+    /// A copy of [`Log::recorded`], so that a shard needs no lock for a change that it only counts.
     recorded: Arc<AtomicU64>,
     /// The zxid at which this shard started to serve.
     started_at: i64,
@@ -47,6 +49,8 @@ struct Log {
     end: ChangeCursor,
     bytes: usize,
     bytes_max: usize,
+    is_provisional: bool,
+    is_stopped: bool,
 }
 
 #[derive(Debug)]
@@ -73,25 +77,41 @@ struct Entry {
 
 impl RecentChanges {
     /// Forgets the changes so far, and records those after `zxid` within `bytes_max`.
-    pub fn restart(&mut self, zxid: i64, bytes_max: usize) {
+    pub fn restart(&mut self, zxid: i64, bytes_max: usize, is_provisional: bool) {
         self.started_at = zxid;
         let mut log = self.log.lock();
         // Otherwise a shard that is ahead has restarted the log.
         if log.end == self.end {
-            *log = Log { end: self.end, bytes_max, ..Log::default() };
+            *log = Log { end: self.end, bytes_max, is_provisional, ..Log::default() };
+            self.recorded.store(log.recorded(), Release);
         }
     }
 
+    /// Records within `bytes_max` from now on. This shard has processed no change after `zxid`.
+    pub fn keep(&self, zxid: i64, bytes_max: usize) {
+        let mut log = self.log.lock();
+        if log.is_stopped {
+            *log = Log { end: self.end, complete_after: zxid, ..Log::default() };
+            self.recorded.store(log.recorded(), Release);
+        }
+        (log.bytes_max, log.is_provisional) = (bytes_max, false);
+    }
+
     /// Records the next change, and drops the oldest ones if they exceed the budget.
+    #[inline]
     pub fn push(&mut self, change: &Change) {
         if self.recorded.load(Acquire) <= self.end.0 {
-            let mut log = self.log.lock();
-            if log.end == self.end {
-                log.push(change);
-                self.recorded.store(log.end.0, Release);
-            }
+            self.record(change);
         }
         self.end.0 += 1;
+    }
+
+    fn record(&self, change: &Change) {
+        let mut log = self.log.lock();
+        if log.recorded() == self.end.0 {
+            log.push(change);
+            self.recorded.store(log.recorded(), Release);
+        }
     }
 
     /// Records that `elapsed_ms` have passed, and drops changes that are older than `age_ms_max`.
@@ -103,8 +123,10 @@ impl RecentChanges {
     /// Returns the place of the first change after `zxid`, unless such a change is missing.
     #[must_use]
     pub fn after(&self, zxid: i64) -> Option<ChangeCursor> {
-        let cursor = self.log.lock().after(zxid)?;
-        (zxid >= self.started_at).then_some(cursor.min(self.end))
+        let log = self.log.lock();
+        // After `keep`, a shard that is ahead of the caller waits for it to record the changes.
+        let is_recorded = !log.is_stopped && log.end >= self.end;
+        (is_recorded && zxid >= self.started_at).then_some(log.after(zxid)?.min(self.end))
     }
 
     /// Whether `cursor` has passed all changes that this shard has processed.
@@ -121,12 +143,20 @@ impl RecentChanges {
 }
 
 impl Log {
+    /// Returns the place of the next change to record, which no shard reaches in a stopped log.
+    fn recorded(&self) -> u64 {
+        if self.is_stopped { u64::MAX } else { self.end.0 }
+    }
+
     fn push(&mut self, change: &Change) {
         if !self.blocks.back().is_some_and(|block| block.has_space_for(change)) {
             self.blocks.push_back(Block::new(self.end));
         }
         self.bytes += self.blocks.back_mut().expect("a block was just added").push(change);
         self.end.0 += 1;
+        if self.is_provisional && self.bytes > self.bytes_max {
+            *self = Self { is_stopped: true, ..Self::default() };
+        }
         while self.bytes > self.bytes_max {
             self.drop_oldest_block();
         }
