@@ -37,6 +37,7 @@ mod other_histories;
 mod procedures;
 mod protocol_conformance;
 mod proxy;
+mod proxy_pauses;
 mod quorum_tls;
 
 mod acl_schemes;
