@@ -1,5 +1,6 @@
-//! `zab proxy` before ensembles whose servers stop, pause or are replaced.
+//! `zab proxy` before ensembles whose servers stop, crash, pause or are replaced.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
@@ -9,8 +10,11 @@ use e2e::local::proxy::LocalProxy;
 use e2e::local::reconfigurable::Change;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
-use jute::OpCode;
-use jute::request::{AuthPacket, ReadRequest, SetDataRequest};
+use jute::data::Stat;
+use jute::request::{
+    AddWatchRequest, AuthPacket, CreateRequest, GivenAcl, ReadRequest, SetDataRequest, xid,
+};
+use jute::{Decode as _, OpCode};
 use testkit::raw_client::RawClient;
 use testkit::wait::poll_for;
 
@@ -149,4 +153,80 @@ fn session_outlives_the_replacement_of_all_members() {
         write(&mut client);
     }
     assert!(proxy.stats().closes.is_empty());
+}
+
+/// Sets `path` about 20 times a second until `stop` is set or the connection ends.
+/// Returns whether the connection has lasted. A write that is executed twice fails on its version.
+fn write_versions(mut client: RawClient, path: &str, stop: &AtomicBool) -> bool {
+    for version in (0..).take_while(|_| !stop.load(Relaxed)) {
+        let request = SetDataRequest { path: path.into(), data: None, version };
+        let Ok(response) = client.call(OpCode::SetData, &request) else { return false };
+        assert_eq!(response.err, 0, "{path} at version {version}");
+        sleep(Duration::from_millis(50));
+    }
+    true
+}
+
+/// Returns the number of events that a client gets before the response to a `sync`.
+fn events(client: &mut RawClient) -> usize {
+    client.send(OpCode::Sync, &"/").unwrap();
+    let mut reply = || client.receive_reply().unwrap().expect("the client stays connected");
+    std::iter::repeat_with(&mut reply).take_while(|it| it.xid == xid::NOTIFICATION).count()
+}
+
+#[test]
+fn crash_disconnects_no_watcher_and_repeats_no_write() {
+    for is_leader in [false, true] {
+        let (mut ensemble, proxy) = start(&format!("proxy-crash-{is_leader}"));
+        let paths = Vec::from_iter((0..30).map(|number| format!("/{number}")));
+        let mut writers = Vec::from_iter(paths.iter().map(|_| connect(&proxy)));
+        for (writer, path) in writers.iter_mut().zip(&paths) {
+            let acl = Some(vec![GivenAcl::OPEN]);
+            let create = CreateRequest { path: path.into(), data: None, acl, flags: 0 };
+            assert_eq!(writer.call(OpCode::Create, &create).unwrap().err, 0);
+        }
+        // Each server gets one watcher, whose one-shot watch fires before the crash.
+        let mut watchers = [(); 3].map(|()| connect(&proxy));
+        for watcher in &mut watchers {
+            events(watcher);
+            watcher.call(OpCode::Exists, &ReadRequest { path: "/1".into(), watch: true }).unwrap();
+            watcher
+                .call(OpCode::AddWatch, &AddWatchRequest { path: "/0".into(), mode: 0 })
+                .unwrap();
+        }
+        let leader = ensemble.leader().unwrap();
+        let (killed, stop) =
+            (if is_leader { leader } else { leader % 3 + 1 }, &AtomicBool::new(false));
+        let hit = writers.iter().filter(|it| first_server(it) == killed).count();
+        let lost = scope(|scope| {
+            let start = |(client, path): (RawClient, &String)| {
+                let path = path.clone();
+                sleep(Duration::from_millis(7));
+                scope.spawn(move || write_versions(client, &path, stop))
+            };
+            let running = Vec::from_iter(writers.into_iter().zip(&paths).map(start));
+            sleep(Duration::from_secs(1));
+            ensemble.kill(killed).unwrap();
+            sleep(Duration::from_secs(1));
+            stop.store(true, Relaxed);
+            running.into_iter().map(|it| it.join().unwrap()).filter(|it| !it).count()
+        });
+        println!("leader: {is_leader}, {lost} of {hit} writers lost, {:?}", proxy.stats());
+        for watcher in &mut watchers {
+            let count = events(watcher);
+            let read = ReadRequest { path: "/0".into(), watch: false };
+            let stat =
+                Stat::decode_all(&watcher.call(OpCode::Exists, &read).unwrap().body).unwrap();
+            assert_eq!(count, stat.version as usize + 1);
+        }
+    }
+}
+
+#[test]
+fn request_that_a_server_refuses_with_a_close_disconnects_its_client() {
+    let (_ensemble, proxy) = start("proxy-refused-request");
+    let mut client = connect(&proxy);
+    client.send_bytes(b"\0\x20\0\0\0\0\0\x01\0\0\0\x05");
+    assert_eq!(client.wait_until_closed().unwrap(), 0);
+    assert!(proxy.stats().moves <= 1);
 }

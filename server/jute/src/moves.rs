@@ -9,6 +9,9 @@
 //! new server → proxy   the missed events, then Restored
 //! ```
 //!
+//! A server that crashes sends no `GoAway`. After [`REQUEST_2`], it therefore keeps reporting each
+//! change of the watches, and its [`Progress`]. The proxy builds the last messages from those.
+//!
 //! A server sends a [`Message`] after a reply header with [`XID`]. A proxy sends one after a
 //! request header with [`XID`] and [`OP`].
 
@@ -50,6 +53,9 @@ numbers! {
         Persistent = 2,
         /// A persistent recursive watch.
         PersistentRecursive = 3,
+        /// A one-shot watch of Keeper's list with Stats or data. A server does not list it before
+        /// `GoAway`, because not every release knows it.
+        ChildData = 4,
     }
 }
 
@@ -81,6 +87,21 @@ record! {
         after: i64,
         /// The number of earlier attempts. A server that was paused may pass one on much later.
         attempt: i32,
+        /// Whether the leader must refuse unless it knows all those transactions. That is so
+        /// without a `GoAway`, when an unanswered write may have been executed.
+        is_strict: bool,
+    }
+}
+
+record! {
+    /// The state of a connection after all output so far. It holds until the next response, event
+    /// or change of a watch.
+    #[derive(Copy)]
+    Progress {
+        /// What the server would say if it gave up the connection.
+        go_away: GoAway,
+        /// Up to this zxid, the session has not moved, and each of its writes has its response.
+        answered: i64,
     }
 }
 
@@ -129,6 +150,12 @@ numbers! {
         Refused = 3,
         /// [`Message::Members`].
         Members = 4,
+        /// [`Message::WatchChanged`].
+        WatchChanged = 5,
+        /// [`Message::Progress`].
+        Progress = 6,
+        /// [`Message::Closing`].
+        Closing = 7,
     }
 }
 
@@ -145,6 +172,12 @@ pub enum Message<'a> {
     Refused(Obstacle),
     /// The text of `/zookeeper/config`. After [`REQUEST_2`], a server sends it when it changes.
     Members(&'a [u8]),
+    /// A watch was set (true), or has fired or was removed (false).
+    WatchChanged(Watch<'a>, bool),
+    /// The server could give up the connection at this point of its output.
+    Progress(Progress),
+    /// The server closes the connection on purpose, so the proxy must not move its session.
+    Closing,
 }
 
 impl Encode for Message<'_> {
@@ -167,6 +200,16 @@ impl Encode for Message<'_> {
                 MessageType::Members.encode(out);
                 text.encode(out);
             }
+            Self::WatchChanged(watch, is_set) => {
+                MessageType::WatchChanged.encode(out);
+                watch.encode(out);
+                is_set.encode(out);
+            }
+            Self::Progress(progress) => {
+                MessageType::Progress.encode(out);
+                progress.encode(out);
+            }
+            Self::Closing => MessageType::Closing.encode(out),
         }
     }
 }
@@ -179,6 +222,11 @@ impl<'a> Decode<'a> for Message<'a> {
             MessageType::Restored => Self::Restored,
             MessageType::Refused => Self::Refused(Decode::decode(reader)?),
             MessageType::Members => Self::Members(reader.buffer()?.unwrap_or_default()),
+            MessageType::WatchChanged => {
+                Self::WatchChanged(Decode::decode(reader)?, Decode::decode(reader)?)
+            }
+            MessageType::Progress => Self::Progress(Decode::decode(reader)?),
+            MessageType::Closing => Self::Closing,
         })
     }
 }

@@ -112,9 +112,14 @@ impl Connection {
                     self.server = Server::None;
                     self.proxy.avoid(&self.address, avoid_ms);
                 }
-                Action::Moved { took_ms } => {
+                Action::Moved { took_ms, is_after_crash } => {
                     let session = self.relay.session_id();
-                    self.proxy.stats.lock().on_moved(session, &self.address, took_ms);
+                    self.proxy.stats.lock().on_moved(
+                        session,
+                        &self.address,
+                        took_ms,
+                        is_after_crash,
+                    );
                 }
                 Action::Close(close) => return Some(close),
             }

@@ -22,10 +22,10 @@ pub struct Stats {
 }
 
 impl Stats {
-    pub(crate) fn on_moved(&mut self, session: i64, server: &str, took_ms: u64) {
+    pub(crate) fn on_moved(&mut self, session: i64, server: &str, took_ms: u64, after_crash: bool) {
         self.moves += 1;
         self.move_ms += took_ms;
-        tracing::info!(session = %format_args!("{session:#x}"), server, took_ms, "session moved");
+        tracing::info!(session = %format_args!("{session:#x}"), server, took_ms, after_crash, "session moved");
     }
 
     pub(crate) fn on_closed(&mut self, now_ms: u64, session: i64, server: &str, close: &Close) {

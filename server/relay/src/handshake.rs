@@ -110,7 +110,7 @@ impl Handshake {
         let response = self.connect_response()?;
         if response.timeout_ms == moves::OUTDATED_TIMEOUT_MS && session.is_moving() {
             return Err(Reason::SessionChanged
-                .because("the session has a later transaction than this connection knows"));
+                .because("the session may have a later transaction than this connection knows"));
         }
         if response.timeout_ms <= 0 {
             // A connected client learns of the expiry when it reconnects.
@@ -166,6 +166,9 @@ impl Handshake {
             (Step::SaslChallenge | Step::SaslProof, ..) => Err(Reason::LoginRefused
                 .because("the server has no SASL, or does not accept the proxy's password")),
             (Step::Logins(left @ 1..), ..) => Ok(Step::Logins(left - 1)),
+            (Step::Logins(0), ..) if session.is_recovering() && !session.has_conditions => {
+                Err(unsupported())
+            }
             (Step::Logins(0), _, Some(moves::REQUEST)) if session.is_moving() => {
                 self.output.extend_from_slice(&session.handover);
                 Ok(Step::Restored)

@@ -45,6 +45,8 @@ pub enum Action {
     Moved {
         /// How long the client's requests waited.
         took_ms: u64,
+        /// Whether the previous server's connection ended without a `GoAway`.
+        is_after_crash: bool,
     },
     /// Write the remaining output, and close both connections. No action follows.
     Close(Close),
@@ -76,7 +78,7 @@ pub enum Reason {
     LoginRefused,
     /// The session has expired.
     Expired,
-    /// The server's connection ended without a `GoAway`.
+    /// The server's connection ended without a `GoAway`, and the session could not move.
     ServerLost,
     /// The server is Apache ZooKeeper, or a zab-server that cannot move sessions.
     UnsupportedServer,

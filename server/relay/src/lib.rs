@@ -8,15 +8,17 @@
 //! Accepting → Waiting → Dialing → Handshaking → Relaying → Closed
 //!                ↑         │           │            │
 //!                ├─────────┴───────────┘ failed     │
-//!                └──────────────────────────────────┘ GoAway
+//!                └──────────────────────────────────┘ GoAway, or a crash
 //! ```
 //!
 //! After a server's `GoAway` ([`jute::moves`]), the relay resumes the session on another server and
-//! sends the unanswered requests again. After any other end of the server's connection, the outcome
-//! of those requests is unknown, so it closes the client's connection.
+//! sends the unanswered requests again. It also does so after a crash, if the server's last report
+//! describes all that the client has got, and the leader confirms that none of those requests was
+//! executed. Otherwise it closes the client's connection.
 
 mod io;
 mod members;
+mod reports;
 mod servers;
 
 mod wire;

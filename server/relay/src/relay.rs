@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
-use jute::moves::{self, Message};
+use jute::moves::{self, Condition, Message, Progress};
 use jute::{Decode as _, OpCode, frame};
 
 use crate::handshake::{Handshake, Support, unsupported};
@@ -68,6 +68,9 @@ pub struct Relay {
     to_client: BytesMut,
     /// Whether the server has answered `closeSession` or a four-letter word.
     expects_close: bool,
+    /// Whether requests were sent again after a crash, and none has a response yet. One of them may
+    /// be what ends the connections, so it must not reach every server.
+    is_repeating: bool,
     /// When bytes last moved from or to the client.
     client_active_ms: u64,
     /// When bytes last arrived from the server.
@@ -90,6 +93,7 @@ impl Relay {
             passing_bytes: 0,
             to_client: BytesMut::new(),
             expects_close: false,
+            is_repeating: false,
             client_active_ms: now_ms,
             server_active_ms: now_ms,
             actions: VecDeque::new(),
@@ -256,7 +260,13 @@ impl Relay {
             State::Relaying(_) if self.expects_close => {
                 return self.close(Reason::Client.because("the client closed its session"));
             }
-            State::Relaying(Support::Moves) => Reason::ServerLost.because(why),
+            State::Relaying(Support::Moves) => match self.session.reports.progress {
+                Some(progress) if !self.is_repeating => {
+                    let Err(close) = self.recover(now_ms, progress) else { return };
+                    Reason::ServerLost.because(format!("{why}, and {}", close.why))
+                }
+                _ => Reason::ServerLost.because(why),
+            },
             State::Relaying(Support::None) => unsupported(),
         };
         self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
@@ -318,9 +328,13 @@ impl Relay {
                 return Ok(());
             };
             if session.is_moving() {
-                session.handover = BytesMut::new();
-                self.actions.push_back(Action::Moved { took_ms: now_ms - self.search.started_ms });
+                let took_ms = now_ms - self.search.started_ms;
+                self.actions
+                    .push_back(Action::Moved { took_ms, is_after_crash: session.is_recovering() });
+                session.end_move();
             }
+            // A report during the handshake does not cover the watches that were still arriving.
+            session.reports.progress = None;
             (self.state, self.client_active_ms) = (State::Relaying(support), now_ms);
         }
         self.to_client.reserve(self.from_server.len());
@@ -330,6 +344,9 @@ impl Relay {
             self.from_server.advance(bytes);
             self.passing_bytes -= bytes;
             let Some(reply) = self.session.xids.reply(&self.from_server)? else { return Ok(()) };
+            if !reply.is_move() {
+                self.session.reports.progress = None;
+            }
             if reply.is_event() || reply.is_heartbeat() {
                 self.passing_bytes = reply.frame_bytes;
             } else if reply.is_move() {
@@ -359,6 +376,7 @@ impl Relay {
             _ => {}
         }
         self.requests.on_answered(index);
+        self.is_repeating = false;
         Ok(true)
     }
 
@@ -368,15 +386,33 @@ impl Relay {
             Message::Watches(_) => self.session.keep(body),
             Message::GoAway(go_away) => {
                 self.session.keep(body)?;
-                self.session.start_move(go_away.zxid)?;
-                self.requests.rewind()?;
-                self.hang_up(AVOID_CLOSED_MS);
-                self.start_search(now_ms);
-                Ok(())
+                // The tree can be ahead of what the shard knows about the session.
+                let after = self.session.reports.progress.map_or(go_away.zxid, |it| it.answered);
+                self.start_move(
+                    now_ms,
+                    go_away.zxid,
+                    Condition { after, attempt: 0, is_strict: false },
+                )
             }
             Message::Refused(obstacle) => Err(obstacle.into()),
             _ => Err(Reason::Malformed.because("the server confirmed a move twice")),
         }
+    }
+
+    /// Starts a move after a server's connection has ended without a `GoAway`.
+    fn recover(&mut self, now_ms: u64, progress: Progress) -> Result<(), Close> {
+        self.is_repeating = !self.requests.is_empty();
+        self.session.keep_reports(progress.go_away)?;
+        let condition = Condition { after: progress.answered, attempt: 0, is_strict: true };
+        self.start_move(now_ms, progress.go_away.zxid, condition)
+    }
+
+    fn start_move(&mut self, now_ms: u64, zxid: i64, condition: Condition) -> Result<(), Close> {
+        self.requests.rewind()?;
+        self.session.start_move(zxid, condition)?;
+        self.hang_up(AVOID_CLOSED_MS);
+        self.start_search(now_ms);
+        Ok(())
     }
 
     /// Gives up the server. Tries another one if this one has had no effect on the client.
@@ -391,6 +427,9 @@ impl Relay {
         };
         match retry {
             Ok(until_ms) => self.state = State::Waiting { until_ms },
+            Err(Close { why, .. }) if self.session.is_recovering() => {
+                self.close(Reason::ServerLost.because(format!("the server was lost, and {why}")));
+            }
             Err(close) => self.close(close),
         }
     }

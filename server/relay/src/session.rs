@@ -2,7 +2,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use jute::keeper::XID_64_VERSION;
-use jute::moves::{Condition, Message};
+use jute::moves::{Condition, GoAway, Message};
 use jute::request::{ConnectRequest, xid};
 use jute::response::ConnectResponse;
 use jute::{Decode as _, Encode as _, OpCode, Reader, Trailing, frame, moves};
@@ -10,6 +10,7 @@ use secrecy::SecretString;
 
 use crate::io::{Close, Reason};
 use crate::members::client_addresses;
+use crate::reports::Reports;
 use crate::wire::{PREFIX_BYTES, Xids};
 
 /// The limit of a connect request or its response, which have about 45 bytes.
@@ -49,6 +50,7 @@ pub(crate) struct Session {
     pub(crate) has_conditions: bool,
     /// The addresses that a server has reported, until the caller takes them.
     pub(crate) members: Option<Vec<String>>,
+    pub(crate) reports: Reports,
     /// The zxid that the next server must have reached.
     seen_zxid: i64,
     /// The condition of the next attempt.
@@ -71,6 +73,7 @@ impl Session {
             opening: Bytes::copy_from_slice(&input.split_to(bytes)),
             id: request.session_id,
             timeout_ms: request.timeout_ms,
+            seen_zxid: request.last_zxid_seen,
             ..Self::default()
         }))
     }
@@ -114,8 +117,13 @@ impl Session {
 
     /// Records a message that a server may send at any time. Returns false for any other one.
     pub(crate) fn on_report(&mut self, message: &Message<'_>) -> bool {
-        let Message::Members(text) = message else { return false };
-        self.members = Some(client_addresses(text));
+        match message {
+            Message::Members(text) => self.members = Some(client_addresses(text)),
+            Message::WatchChanged(watch, is_set) => self.reports.on_watch_changed(watch, *is_set),
+            Message::Progress(progress) => self.reports.progress = Some(*progress),
+            Message::Closing => self.reports.progress = None,
+            _ => return false,
+        }
         true
     }
 
@@ -133,20 +141,40 @@ impl Session {
         !self.handover.is_empty()
     }
 
+    /// Whether the session is moving without a `GoAway`.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.condition.is_some_and(|it| it.is_strict)
+    }
+
+    pub(crate) fn end_move(&mut self) {
+        (self.handover, self.condition) = (BytesMut::new(), None);
+    }
+
+    /// Keeps the messages that a lost server would have sent after `go_away`'s events.
+    pub(crate) fn keep_reports(&mut self, go_away: GoAway) -> Result<(), Close> {
+        let reports = std::mem::take(&mut self.reports);
+        let watches = reports.watches().ok_or(moves::Obstacle::TooManyWatches)?;
+        // A server takes a single watch of any size, whatever its limit for a message.
+        let mut messages =
+            watches.map(|it| Message::Watches(vec![it])).chain([Message::GoAway(go_away)]);
+        messages.try_for_each(|message| self.keep(&message.to_bytes()))
+    }
+
     /// Prepares to resume the session on a server that has a leader and has reached `zxid`.
-    pub(crate) fn start_move(&mut self, zxid: i64) -> Result<(), Close> {
+    pub(crate) fn start_move(&mut self, zxid: i64, condition: Condition) -> Result<(), Close> {
         if self.has_unrepeatable_login {
             return Err(Reason::ClientLogin.because(
                 "the proxy cannot repeat a client's SASL exchange; turn off SASL in the client, \
                  and give the login to the proxy with --binding or --user",
             ));
         }
-        (self.seen_zxid, self.condition) = (zxid, Some(Condition { after: zxid, attempt: 0 }));
+        (self.seen_zxid, self.condition) = (self.seen_zxid.max(zxid), Some(condition));
         Ok(())
     }
 
     /// Writes the connect request of the move's next attempt to `opening`.
     pub(crate) fn start_attempt(&mut self) {
+        self.reports = Reports::default();
         let Some(condition) = &mut self.condition else { return };
         let request = ConnectRequest {
             protocol_version: if self.xids == Xids::Long { XID_64_VERSION } else { 0 },
@@ -159,7 +187,7 @@ impl Session {
         let mut opening = BytesMut::new();
         frame::write(&mut opening, |out| {
             request.encode(out);
-            if self.has_conditions {
+            if self.has_conditions || condition.is_strict {
                 moves::OP.encode(out);
                 condition.encode(out);
             }

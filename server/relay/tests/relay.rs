@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use jute::data::Stat;
-use jute::moves::{self, Condition, GoAway, Message, Obstacle, Watch, WatchType};
+use jute::moves::{self, Condition, GoAway, Message, Obstacle, Progress, Watch, WatchType};
 use jute::request::{AuthPacket, ConnectRequest, ReadRequest, SaslToken, xid};
 use jute::response::{ConnectResponse, GetDataResponse, ReplyHeader};
 use jute::{Decode as _, Encode, OpCode, Reader, Trailing};
@@ -13,6 +13,11 @@ use testkit::{Random, frames};
 const TIMEOUT_MS: i32 = 9_000;
 const GO_AWAY: Message<'_> =
     Message::GoAway(GoAway { zxid: 77, asked_for_keeper: false, uses_keeper: false });
+
+const PROGRESS: Message<'_> = Message::Progress(Progress {
+    go_away: GoAway { zxid: 77, asked_for_keeper: false, uses_keeper: false },
+    answered: 70,
+});
 
 fn frame(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat().as_slice().to_bytes().to_vec()
@@ -161,7 +166,7 @@ fn move_sends_the_watches_and_then_exactly_the_unanswered_requests() {
     assert_eq!(it.resume(), handover.concat());
     let event = reply(xid::NOTIFICATION, 78, b"event");
     assert_eq!(it.server(&[event.clone(), message(&Message::Restored)].concat()), event);
-    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0 }));
+    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0, is_after_crash: false }));
     assert_eq!(it.sent(), [ping, write(2), partial].concat());
 }
 
@@ -177,6 +182,67 @@ fn end_of_the_stream_without_a_whole_go_away_closes_the_client() {
     assert_eq!(it.client(&write(1)), write(1));
     it.relay.on_server_closed(0, "closed");
     assert_eq!(it.closed(), Some(Reason::UnsupportedServer));
+}
+
+#[test]
+fn crash_moves_the_reported_watches_and_repeats_a_request_only_once() {
+    let mut it = Fixture::connected();
+    let watch = |path| Watch { kind: WatchType::Data, path };
+    for (path, is_set) in [("/a", true), ("/b", true), ("/a", false)] {
+        assert_eq!(it.server(&message(&Message::WatchChanged(watch(path), is_set))), b"");
+    }
+    it.server(&message(&PROGRESS));
+    it.client(&write(1));
+    it.relay.on_server_closed(0, "reset");
+    let handover = [Message::Watches(vec![watch("/b")]), GO_AWAY];
+    assert_eq!(it.resume(), handover.map(|it| request(moves::XID, moves::OP, &it)).concat());
+    it.server(&[message(&Message::Restored), message(&PROGRESS)].concat());
+    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0, is_after_crash: true }));
+    assert_eq!(it.sent(), write(1));
+    it.relay.on_server_closed(0, "reset");
+    assert_eq!(it.closed(), Some(Reason::ServerLost));
+}
+
+#[test]
+fn crash_closes_the_client_if_anything_has_followed_the_last_progress() {
+    let changed = Message::WatchChanged(Watch { kind: WatchType::Data, path: "/" }, true);
+    let (event, response) = (reply(xid::NOTIFICATION, 78, b"event"), reply(1, 78, b"data"));
+    let partial = response[..response.len() - 1].to_vec();
+    for last in [event, response, partial, message(&changed), message(&Message::Closing)] {
+        let mut it = Fixture::connected();
+        it.client(&write(1));
+        it.server(&[message(&PROGRESS), last].concat());
+        it.relay.on_server_closed(0, "reset");
+        assert_eq!(it.closed(), Some(Reason::ServerLost));
+    }
+}
+
+#[test]
+fn crash_sends_no_request_to_a_server_that_has_not_checked_the_condition() {
+    let mut it = Fixture::connected();
+    it.server(&message(&PROGRESS));
+    it.client(&write(1));
+    it.relay.on_server_closed(0, "reset");
+    let condition = |attempt| Some(Condition { after: 70, attempt, is_strict: true });
+    assert_eq!(condition_of(&it.connect()), condition(0));
+    it.server(&[granted(TIMEOUT_MS), answers(&[moves::REQUEST])].concat());
+    assert_eq!(it.sent(), b"");
+    it.wait();
+    assert_eq!(condition_of(&it.connect()), condition(1));
+    it.server(&granted(moves::OUTDATED_TIMEOUT_MS));
+    assert_eq!((it.closed(), it.sent()), (Some(Reason::ServerLost), vec![]));
+}
+
+#[test]
+fn crash_closes_a_client_with_too_many_watches() {
+    let (mut it, path) = (Fixture::connected(), "a".repeat(1 << 20));
+    for length in 0..17 {
+        let watch = Watch { kind: WatchType::Data, path: &path[length..] };
+        it.relay.on_server_input(0, &message(&Message::WatchChanged(watch, true)));
+    }
+    it.server(&message(&PROGRESS));
+    it.relay.on_server_closed(0, "reset");
+    assert_eq!(it.closed(), Some(Reason::ServerLost));
 }
 
 #[test]
@@ -255,7 +321,7 @@ fn auth_that_overtakes_a_request_with_its_xid_is_repeated_once() {
     assert_eq!(it.sent(), expected.concat());
     let answers = [reply(xid::AUTH, 0, b""), supported(), message(&Message::Restored)];
     assert_eq!((it.server(&answers.concat()), it.sent()), (vec![], vec![]));
-    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0 }));
+    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0, is_after_crash: false }));
 }
 
 #[test]

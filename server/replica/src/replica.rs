@@ -250,7 +250,7 @@ impl Replica {
             local_sessions: SessionTracker::new(config.zab.tick_ms),
             passwords: Passwords::new(config.features.passwords.as_ref()),
             rechecks: PasswordRechecks::default(),
-            recent_writes: RecentWrites::default(),
+            recent_writes: RecentWrites::after(zab.last_logged()),
             keeper: KeeperSupport::default(),
             config,
             zab,

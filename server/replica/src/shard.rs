@@ -166,6 +166,7 @@ impl Shard {
         self.state.abandon(&mut removed);
         self.state.release_permits(&mut removed);
         self.state.large_reads.queue().remove(id);
+        self.state.stop_reports(id);
         self.state.watches.remove_watcher(watcher(id));
         self.state.long_xids.remove(&id);
         self.state.proxies.remove(id);
@@ -210,6 +211,7 @@ impl Shard {
         }
         let received = state.receive_frames(tree, connection, input);
         connection.input_bytes = buffer_bytes(input.len());
+        state.report_watches(connection);
         self.after_step(Step::Connection);
         received
     }
@@ -249,6 +251,7 @@ impl Shard {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Ok(ConnectionStatus::CLOSED);
         };
+        self.state.report_progress(connection);
         let ShardState { spare_output, deferred_drop, long_xids, .. } = &mut self.state;
         let before = connection.output.len();
         let mut long_xids = connection.has_long_xids.then(|| long_xids.entry(id).or_default());

@@ -133,12 +133,12 @@ const COMMON_SCHEME: &str = "common-transaction";
 /// The auth scheme under which ACKEPOCH and a leader's PING carry a [`PasswordState`].
 const PASSWORDS_SCHEME: &str = "session-passwords";
 
-/// The auth scheme under which REVALIDATE carries a [`Condition`], as numbers with commas.
+/// The auth scheme under which REVALIDATE carries a [`Condition`], with commas between its fields.
 const CONDITION_SCHEME: &str = "condition";
 
 fn add_condition(condition: Option<Condition>, out: &mut BytesMut) {
-    if let Some(Condition { after, attempt }) = condition {
-        add_identity(CONDITION_SCHEME, &format!("{after},{attempt}"), out);
+    if let Some(Condition { after, attempt, is_strict }) = condition {
+        add_identity(CONDITION_SCHEME, &format!("{after},{attempt},{is_strict}"), out);
     }
 }
 
@@ -146,7 +146,11 @@ fn add_condition(condition: Option<Condition>, out: &mut BytesMut) {
 fn decode_condition(identities: Option<Vec<Id<'_>>>) -> Option<Condition> {
     let found = identities?.into_iter().find(|it| it.scheme == CONDITION_SCHEME)?;
     let mut fields = found.id.split(',');
-    Some(Condition { after: fields.next()?.parse().ok()?, attempt: fields.next()?.parse().ok()? })
+    Some(Condition {
+        after: fields.next()?.parse().ok()?,
+        attempt: fields.next()?.parse().ok()?,
+        is_strict: fields.next()?.parse().ok()?,
+    })
 }
 
 /// Replaces the null identity list that ends the last packet in `out` with one identity.

@@ -163,11 +163,11 @@ fn broadcast() -> Vec<Golden> {
             PeerMessage::Revalidate {
                 session,
                 timeout_ms: 4000,
-                condition: Some(Condition { after: 7, attempt: 1 }),
+                condition: Some(Condition { after: 7, attempt: 1, is_strict: true }),
             },
             Leader,
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 \
-             00000001 00000009 636f6e646974696f6e 00000003 372c31",
+             00000001 00000009 636f6e646974696f6e 00000008 372c312c74727565",
         ),
         (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
     ]

@@ -271,6 +271,11 @@ injected_bugs! {
     HeldWithoutBound: "A connection is held for more than a third of its session timeout.",
         ["HoldBound"];
 
+    WriteRepeatedAfterCrash: "A session moves after a crash although its unanswered write was executed.",
+        ["Integrity", "RequestOutcome", "MultiAtomic", "SequenceNumbers"];
+    EventMissedAfterCrash: "A session moves after a crash without its watches.",
+        ["EventBeforeData", "EventLost", "EventOrder"];
+
     AclLostOnRestart: "A restart loses the ACLs of znodes (ZOOKEEPER-4846).",
         ["RecoveredState", "AclEnforced"], Feature Acls;
     EphemeralKept: "A restart restores an ephemeral znode of a closed session (ZOOKEEPER-2355, 4837).",

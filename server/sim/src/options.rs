@@ -45,6 +45,12 @@ impl Options {
         self.has_standby || self.injected_bug == Some(InjectedBug::LaggingServerPromoted)
     }
 
+    pub(crate) fn runs_proxies(&self) -> bool {
+        use InjectedBug::{EventMissedAfterCrash, WriteRepeatedAfterCrash};
+        self.has_proxies
+            || matches!(self.injected_bug, Some(WriteRepeatedAfterCrash | EventMissedAfterCrash))
+    }
+
     pub(crate) fn runs_pods(&self) -> bool {
         self.has_pods || self.injected_bug == Some(InjectedBug::CopyVotes)
     }

@@ -50,6 +50,8 @@ pub struct Summary {
     pub responses: u64,
     /// The number of sessions that a proxy moved unnoticed.
     pub moves: u64,
+    /// The number of those whose server had sent no `GoAway`.
+    pub moves_after_crashes: u64,
     /// The number of injected faults.
     pub faults: u64,
     /// The number of starts that failed because of the disk's content.
@@ -97,12 +99,14 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Violation> {
 }
 
 fn summary(world: &World, recovery_us: Time) -> Summary {
+    let proxies = || world.clients.iter().flat_map(|it| &it.proxy);
     Summary {
         steps: world.steps,
         virtual_us: world.now,
         committed: world.check.committed_len() as u64,
         responses: world.responses,
-        moves: world.clients.iter().flat_map(|it| &it.proxy).map(|it| it.moves).sum(),
+        moves: proxies().map(|it| it.moves).sum(),
+        moves_after_crashes: proxies().map(|it| it.moves_after_crashes).sum(),
         faults: world.faults,
         refused_starts: world.refused_starts,
         undetectable_losses: world.undetectable_losses,

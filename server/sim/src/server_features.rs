@@ -73,7 +73,9 @@ pub(crate) fn needed_by(injected_bug: InjectedBug) -> Features {
         | InjectedBug::HeldWritesReordered
         | InjectedBug::MissedEventsLost
         | InjectedBug::AnswersWithoutLeader
-        | InjectedBug::HeldWithoutBound => Features { hold_ms: HOLD_MS, ..none },
+        | InjectedBug::HeldWithoutBound
+        | InjectedBug::WriteRepeatedAfterCrash
+        | InjectedBug::EventMissedAfterCrash => Features { hold_ms: HOLD_MS, ..none },
         _ => none,
     }
 }

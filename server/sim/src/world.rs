@@ -227,7 +227,7 @@ impl World {
         world.trace.line(0, || format!("{:?} {:?} {features:?}", world.profile, world.shards));
         world.enable(features, &mut feature_random);
         world.check.model.mixes_reconfig = mixes_reconfig;
-        if options.has_proxies {
+        if options.runs_proxies() {
             world.add_proxies();
         }
         world.begin();

@@ -61,7 +61,7 @@ pub use watch::recent_changes::{ChangeCursor, RecentChanges};
 pub use watch::watch_acl_cache::WatchAclCache;
 pub use watch::watch_filter::WatchFilter;
 pub use watch::watch_list::{Rearmed, WatchList};
-pub use watch::{WatchKind, WatchTable, WatcherId, WatcherStatus};
+pub use watch::{JournalEntry, WatchKind, WatchTable, WatcherId, WatcherStatus};
 pub use znodes::digest::VERSION as DIGEST_VERSION;
 pub use znodes::large_znodes::ZnodePart;
 pub use znodes::node::{ChildNames, NameList, Owner, SharedData, Znode};

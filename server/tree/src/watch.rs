@@ -34,7 +34,7 @@ pub(crate) mod watch_acl_cache;
 pub(crate) mod watch_filter;
 pub(crate) mod watch_list;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jute::OwnedId;
 use jute::data::permission;
@@ -132,6 +132,17 @@ const fn or_root(path: &str) -> &str {
     if path.is_empty() { path::ROOT } else { path }
 }
 
+/// A watch that was set or removed.
+#[derive(Clone, Debug)]
+pub struct JournalEntry {
+    /// The kind of the watch.
+    pub kind: WatchKind,
+    /// The watched path.
+    pub path: Box<str>,
+    /// Whether the watch was set.
+    pub is_set: bool,
+}
+
 /// The watches of one shard.
 #[derive(Debug, Default)]
 pub struct WatchTable {
@@ -149,6 +160,8 @@ pub struct WatchTable {
     /// The number of watches of each kind. An event skips the lookups for kinds that have none.
     by_kind: [usize; KINDS.len()],
     filter: Option<WatchFilter>,
+    /// The changes to the watches of the watchers that have a copy of them elsewhere.
+    journals: BTreeMap<WatcherId, Vec<JournalEntry>>,
 }
 
 impl WatchTable {
@@ -171,6 +184,29 @@ impl WatchTable {
         }
     }
 
+    /// Records each change to the watches of `watcher` from now on.
+    pub fn start_journal(&mut self, watcher: WatcherId) {
+        self.journals.entry(watcher).or_default();
+    }
+
+    /// Undoes [`start_journal`](Self::start_journal).
+    pub fn stop_journal(&mut self, watcher: WatcherId) {
+        self.journals.remove(&watcher);
+    }
+
+    /// Returns the recorded changes since the last call, in order.
+    pub fn take_journal(&mut self, watcher: WatcherId) -> Vec<JournalEntry> {
+        self.journals.get_mut(&watcher).map(std::mem::take).unwrap_or_default()
+    }
+
+    #[inline]
+    fn add_to_journal(&mut self, target: Target, watcher: WatcherId, is_set: bool) {
+        if let Some(journal) = self.journals.get_mut(&watcher) {
+            let path = self.paths.text(target.path()).into();
+            journal.push(JournalEntry { kind: target.kind(), path, is_set });
+        }
+    }
+
     /// Declares that [`fire`](Self::fire) will only see changes after `zxid`. A watch that is set
     /// at or before that zxid takes less memory, because the table need not store its zxid.
     pub fn set_processed(&mut self, zxid: i64) {
@@ -190,6 +226,7 @@ impl WatchTable {
         self.watchers.update(watcher.0, |bytes| bytes + WATCH_BYTES + path_bytes(path.len()));
         self.count += 1;
         self.count_in_filter(target, 1);
+        self.add_to_journal(target, watcher, true);
         self.by_kind[kind as usize] += 1;
     }
 
@@ -322,6 +359,7 @@ impl WatchTable {
         self.start_zxids.remove((target.0, watcher.0));
         self.count -= 1;
         self.count_in_filter(target, -1);
+        self.add_to_journal(target, watcher, false);
         self.by_kind[target.kind() as usize] -= 1;
         let length = self.paths.length(target.path());
         if self.watches_on(target.path(), ALL_KINDS).next().is_none() {

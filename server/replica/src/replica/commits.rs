@@ -91,7 +91,7 @@ impl Replica {
                 LogTask::Truncate { after, rebuild }.into()
             }
             zab::Output::InstallSnapshot { zxid } => {
-                self.recent_writes = RecentWrites::default();
+                self.recent_writes = RecentWrites::after(zxid);
                 let tree = Box::new(self.incoming.start_installing().freeze());
                 LogTask::InstallSnapshot { zxid, tree }.into()
             }
@@ -304,12 +304,11 @@ impl Replica {
         result: &TxnResult,
         outputs: &mut Vec<Output>,
     ) -> Option<Forwarded> {
-        let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
         let writes = self.forwarded()?;
         let answered = writes.take_answered(header);
         let is_refusal =
             result.err() == ErrorCode::SessionMoved.code() && !is_move_xid(header.cxid);
-        if answered.is_none() && !is_refusal && writes.on_foreign_transaction(session, zxid) {
+        if answered.is_none() && !is_refusal && writes.on_foreign_transaction(header) {
             report_move(header, outputs);
         }
         answered

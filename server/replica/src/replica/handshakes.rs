@@ -93,7 +93,14 @@ impl Replica {
 
     /// Whether this leader may grant a resumption with `condition`, given its proposals so far.
     pub(super) fn holds(&self, session: SessionId, condition: Option<Condition>) -> bool {
-        condition.is_none_or(|it| self.recent_writes.allows(session, it))
+        condition.is_none_or(|it| {
+            (self.logs_moves() || !it.is_strict) && self.recent_writes.allows(session, it)
+        })
+    }
+
+    /// Whether a transaction shows each resumption under this leader.
+    fn logs_moves(&self) -> bool {
+        self.config.mode == Mode::Ensemble && self.config.features.hold_ms > 0
     }
 
     /// Answers a handshake on the leader once all proposals now in flight are applied.
@@ -125,7 +132,8 @@ impl Replica {
     ///   every kind of server. The client may never tell a later leader, because its connection is
     ///   held.
     /// - A move is logged so that the previous server does not send the session's old writes again.
-    ///   Any transaction of the session shows a move.
+    ///   Any transaction of the session shows a move. One to the same server counts too, because
+    ///   the previous connection may be from a proxy that would take the session back.
     /// - Each attempt of a proxy is logged, so that its earlier attempts are refused.
     fn resumption_request(
         &self,
@@ -141,8 +149,7 @@ impl Replica {
         if let (Mode::Ensemble, Some(condition)) = (self.config.mode, condition) {
             return Some(Request { xid: condition.xid(), ..Request::move_of(session) });
         }
-        (self.config.features.hold_ms > 0 && leader.tracker.has_unlogged_move(session))
-            .then(|| Request::move_of(session))
+        self.logs_moves().then(|| Request::move_of(session))
     }
 
     /// Proposes the [`Self::resumption_request`], if there is one. Returns false if that is

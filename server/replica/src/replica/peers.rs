@@ -136,15 +136,19 @@ impl Replica {
     ) {
         let Role::Learner(learner) = &mut self.role else { return };
         let Some((client, connect)) = learner.take_revalidation(session) else { return };
-        if checked.is_some() && !valid {
+        // An older leader grants every request, and does not repeat its condition.
+        let is_unproven = connect.condition.is_some_and(|it| it.is_strict && checked != Some(it));
+        if is_unproven || (checked.is_some() && !valid) {
             if learner.writes.is_bound(client, session) {
                 learner.writes.unbind(session);
             }
             // During a leadership transfer, the response may be that to a later handshake.
-            return outputs.push(Output::Shard(match checked == connect.condition {
-                true => ShardOutput::Outdated { client },
-                false => ShardOutput::Undecided { client },
-            }));
+            return outputs.push(Output::Shard(
+                match is_unproven || checked == connect.condition {
+                    true => ShardOutput::Outdated { client },
+                    false => ShardOutput::Undecided { client },
+                },
+            ));
         }
         let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
         learner.writes.on_revalidated(client, session, self.zab.committed());

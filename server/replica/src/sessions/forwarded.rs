@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use jute::moves::Condition;
 use jute::txn::TxnHeader;
 use jute::{ErrorCode, OpCode};
 use zab::Zxid;
@@ -80,6 +81,8 @@ struct Binding {
     owned_after: Option<Zxid>,
     /// Whether a later transaction shows that the client has moved to another server.
     has_moved: bool,
+    /// Whether a proxy has moved the session, and repeats the unanswered writes on another server.
+    is_repeated: bool,
 }
 
 /// The unanswered writes and the connection of each session.
@@ -117,9 +120,15 @@ impl ForwardedWrites {
     pub fn take_answered(&mut self, header: &TxnHeader) -> Option<Forwarded> {
         let session = SessionId(header.client_id);
         let waiting = self.writes.get_mut(&session)?;
-        let answered = waiting.pop_front_if(|first| first.is_answered_by(header));
+        let mut answered = waiting.pop_front_if(|first| first.is_answered_by(header));
         if waiting.is_empty() {
             self.writes.remove(&session);
+        }
+        // The transaction may be that of the repeated write, which its own server audits.
+        if let Some(Forwarded { audited: audited @ Some(_), .. }) = &mut answered
+            && self.bindings.get(&session).is_some_and(|it| it.is_repeated)
+        {
+            *audited = None;
         }
         answered
     }
@@ -137,7 +146,8 @@ impl ForwardedWrites {
     /// Makes `client` the only local connection that may write for `session`. `owned_after` is
     /// `None` if the leader has yet to revalidate the session.
     pub fn bind(&mut self, client: Client, session: SessionId, owned_after: Option<Zxid>) {
-        self.bindings.insert(session, Binding { client, owned_after, has_moved: false });
+        self.bindings
+            .insert(session, Binding { client, owned_after, has_moved: false, is_repeated: false });
     }
 
     /// Records that the leader revalidated the session of `client` after it committed `committed`.
@@ -147,12 +157,14 @@ impl ForwardedWrites {
         }
     }
 
-    /// Records a transaction of `session` that another server caused. Returns whether it newly
+    /// Records a transaction that another server caused. Returns whether it newly
     /// shows that an established connection of this server has lost the session.
-    pub fn on_foreign_transaction(&mut self, session: SessionId, zxid: Zxid) -> bool {
+    pub fn on_foreign_transaction(&mut self, header: &TxnHeader) -> bool {
+        let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
         let Some(binding) = self.bindings.get_mut(&session) else { return false };
         // A newer connection of this server is taking the session.
         let Some(after) = binding.owned_after else { return true };
+        binding.is_repeated |= after < zxid && Condition::attempt_of(header.cxid).is_some();
         after < zxid && !std::mem::replace(&mut binding.has_moved, true)
     }
 
@@ -229,6 +241,19 @@ mod tests {
         let expiry = TxnHeader { op: OpCode::CloseSession, ..header(0, 8) };
         assert!(writes.take_answered(&expiry).is_none());
         assert!(writes.take_answered(&header(0, 9)).is_some());
+    }
+
+    #[test]
+    fn write_that_a_proxy_repeats_elsewhere_is_not_audited_here() {
+        let (session, mut writes) = (SessionId(1), ForwardedWrites::default());
+        writes.bind(forwarded(0, Handling::Leader).client, session, Some(Zxid(7)));
+        for xid in [1, 2] {
+            let audited = Some(Box::new(Request::move_of(session)));
+            writes.push(session, Forwarded { audited, ..forwarded(xid, Handling::Leader) });
+        }
+        assert!(writes.take_answered(&header(1, 8)).unwrap().audited.is_some());
+        assert!(writes.on_foreign_transaction(&header(jute::moves::XID, 9)));
+        assert!(writes.take_answered(&header(2, 10)).unwrap().audited.is_none());
     }
 
     /// A locally refused request is answered after earlier forwarded requests of its session.

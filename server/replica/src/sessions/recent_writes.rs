@@ -14,9 +14,11 @@ use crate::request::{SessionId, is_move_xid};
 /// The most transactions that are kept. They take 1.5 MiB, and are searched in under 0.1 ms.
 const LEN_MAX: usize = 1 << 16;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RecentWrites {
     entries: VecDeque<Entry>,
+    /// No later transaction is missing.
+    complete_after: i64,
 }
 
 #[derive(Debug)]
@@ -28,6 +30,11 @@ struct Entry {
 }
 
 impl RecentWrites {
+    /// Starts with a log that ends at `zxid`.
+    pub(crate) fn after(zxid: Zxid) -> Self {
+        Self { entries: VecDeque::new(), complete_after: zxid.0 }
+    }
+
     /// Records the next transaction of the log.
     pub(crate) fn push(&mut self, payload: &[u8]) {
         let reader = &mut Reader::new(payload);
@@ -40,8 +47,10 @@ impl RecentWrites {
         if is_moved && !is_move_xid(cxid) {
             return;
         }
-        if self.entries.len() == LEN_MAX {
-            self.entries.pop_front();
+        if self.entries.len() == LEN_MAX
+            && let Some(oldest) = self.entries.pop_front()
+        {
+            self.complete_after = oldest.zxid;
         }
         let attempt = if is_moved { Condition::attempt_of(cxid) } else { None };
         self.entries.push_back(Entry { zxid, session: client_id, attempt });
@@ -50,13 +59,15 @@ impl RecentWrites {
     /// Forgets the transactions that the log has lost.
     pub(crate) fn truncate(&mut self, after: Zxid) {
         self.entries.truncate(self.entries.partition_point(|it| it.zxid <= after.0));
+        self.complete_after = self.complete_after.min(after.0);
     }
 
-    /// Whether no known transaction contradicts `condition`.
+    /// Whether no transaction contradicts `condition`. An unknown one contradicts a strict one.
     pub(crate) fn allows(&self, session: SessionId, condition: Condition) -> bool {
         let later = self.entries.iter().rev().take_while(|it| it.zxid > condition.after);
         let mut own = later.filter(|it| it.session == session.0);
-        own.all(|it| it.attempt.is_some_and(|attempt| attempt < condition.attempt))
+        (!condition.is_strict || condition.after >= self.complete_after)
+            && own.all(|it| it.attempt.is_some_and(|attempt| attempt < condition.attempt))
     }
 }
 
@@ -73,7 +84,16 @@ mod tests {
     }
 
     fn condition(after: i64, attempt: i32) -> Condition {
-        Condition { after, attempt }
+        Condition { after, attempt, is_strict: true }
+    }
+
+    #[test]
+    fn strict_condition_fails_before_the_oldest_known_transaction() {
+        let mut writes = RecentWrites::after(Zxid(5));
+        assert!(!writes.allows(SessionId(1), condition(4, 0)));
+        assert!(writes.allows(SessionId(1), Condition { is_strict: false, ..condition(4, 0) }));
+        (6..=6 + LEN_MAX as i64).for_each(|zxid| push(&mut writes, 2, 7, zxid, ErrorCode::NoNode));
+        assert_eq!([5, 6].map(|it| writes.allows(SessionId(1), condition(it, 0))), [false, true]);
     }
 
     #[test]
@@ -88,7 +108,7 @@ mod tests {
             (1, xid(0), ErrorCode::NoNode, false),
             (1, xid(2), moved, false),
         ] {
-            let mut writes = RecentWrites::default();
+            let mut writes = RecentWrites::after(Zxid(5));
             push(&mut writes, session, cxid, 6, code);
             assert_eq!(writes.allows(SessionId(1), condition(5, 1)), is_allowed, "{cxid} {code}");
             assert!(writes.allows(SessionId(1), condition(6, 1)));

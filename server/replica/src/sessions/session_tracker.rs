@@ -64,8 +64,6 @@ struct TrackedSession {
     shared_until: u64,
     /// `None` after a leader change, until the session's first request or revalidation.
     owner: Option<Owner>,
-    /// Whether the session may have come from another server, and no transaction says so yet.
-    has_unlogged_move: bool,
     /// Whether the session was resumed with another timeout, and no transaction says so yet.
     has_unlogged_timeout: bool,
 }
@@ -145,7 +143,6 @@ impl SessionTracker {
             served_by: ServedBy::Unknown,
             shared_until: 0,
             owner: None,
-            has_unlogged_move: false,
             has_unlogged_timeout: false,
         };
         self.sessions.insert(session, Box::new(entry));
@@ -207,18 +204,8 @@ impl SessionTracker {
                 Owner::Learner(link) => ServedBy::Learner(link),
             };
             entry.set_server(server, self.bucket_ms);
-            entry.has_unlogged_move |= match (entry.owner.replace(owner), owner) {
-                (Some(Owner::Client(_)), Owner::Client(_)) => false,
-                (previous, _) => previous != Some(owner),
-            };
+            entry.owner = Some(owner);
         }
-    }
-
-    /// Whether [`Self::move_to`] may have changed the session's server since
-    /// [`Self::on_resumption_logged`].
-    #[must_use]
-    pub fn has_unlogged_move(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|entry| entry.has_unlogged_move)
     }
 
     /// Returns the session's timeout in milliseconds, if [`Self::resume`] has changed it since
@@ -228,10 +215,9 @@ impl SessionTracker {
         self.timeout_ms(session).filter(|_| self.sessions[&session].has_unlogged_timeout)
     }
 
-    /// Records that a transaction shows the session's latest move and timeout.
+    /// Records that a transaction shows the session's latest timeout.
     pub fn on_resumption_logged(&mut self, session: SessionId) {
         if let Some(entry) = self.sessions.get_mut(&session) {
-            entry.has_unlogged_move = false;
             entry.has_unlogged_timeout = false;
         }
     }

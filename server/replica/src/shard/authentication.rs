@@ -142,8 +142,7 @@ impl ShardState {
             }
             ("ip", token @ Some(moves::REQUEST_2)) if connection.pending.is_empty() => {
                 self.reply(connection, xid, 0, Some(SaslToken { token }));
-                self.proxies.reported.entry(connection.id).or_default();
-                self.report_members(tree, connection);
+                self.start_reports(tree, connection);
                 return Ok(());
             }
             // These identities come from the socket, so the request has no effect.

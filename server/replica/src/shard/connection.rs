@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::num::NonZeroI32;
 use std::sync::Arc;
 
+use jute::moves::GoAway;
 use jute::{OpCode, OwnedId};
 use tree::WatcherId;
 
@@ -177,6 +178,15 @@ impl Connection {
     /// Whether the client is ClickHouse, and expects Keeper's form of a `multiRead`.
     pub(super) fn is_clickhouse(&self) -> bool {
         self.keeper == KeeperUse::Served
+    }
+
+    /// Returns what a proxy tells the next server, after the events up to `zxid`.
+    pub(super) fn go_away(&self, zxid: i64) -> GoAway {
+        GoAway {
+            zxid,
+            asked_for_keeper: self.keeper != KeeperUse::None,
+            uses_keeper: self.is_clickhouse(),
+        }
     }
 
     /// Whether the client has closed its session.

@@ -111,6 +111,8 @@ impl ShardState {
         memory: ConnectionMemory,
         budget_bytes: usize,
     ) {
+        // The socket may have got part of a frame, so no message can follow.
+        self.stop_reports(connection.id);
         std::mem::take(&mut connection.output).discard(&mut self.deferred_drop);
         if connection.state != ConnectionState::Closing {
             let (address, session) = (connection.address, connection.session.unwrap_or_default());

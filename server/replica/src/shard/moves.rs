@@ -17,7 +17,7 @@ use tree::{Change, DataTree, WatchKind, WatchTable};
 use super::connection::{Connection, watcher};
 use super::io::{ProtocolError, REQUEST_HEADER_BYTES};
 use super::pending::Pending;
-use super::proxies::Arrival;
+use super::proxies::{Arrival, to_wire};
 use super::set_watches::SET_WATCHES_CHUNK_BYTES;
 use super::state::ShardState;
 use crate::cost::BYTES_PER_COST_UNIT;
@@ -70,14 +70,17 @@ impl ShardState {
     fn add_arriving_watches(
         &mut self,
         tree: &DataTree,
-        connection: &Connection,
+        connection: &mut Connection,
         watches: &[Watch<'_>],
     ) {
         let new = || Arrival { watches: WatchTable::new(self.limits.hash_seed), cursor: None };
         let mut arrival = self.proxies.arrivals.remove(&connection.id).unwrap_or_else(new);
         let before = arrival.watches.bytes();
         for watch in watches {
-            let kind = from_wire(watch.kind);
+            let Some(kind) = from_wire(watch.kind) else {
+                self.send_missed(connection, EventType::NodeChildrenChanged, watch.path);
+                continue;
+            };
             arrival.watches.add(kind, watch.path, watcher(connection.id), 0);
             self.watch(kind, watch.path, connection, tree.last_zxid());
         }
@@ -109,8 +112,7 @@ impl ShardState {
 
     /// Sends the connection its watches and `GoAway`, and closes it.
     fn go_away(&mut self, tree: &DataTree, connection: &mut Connection) -> Result<(), Obstacle> {
-        let is_global = connection.session.and_then(|it| tree.session_timeout_ms(it.0)).is_some();
-        if !is_global || self.core.is_read_only() {
+        if !self.has_global_session(tree, connection) {
             return Err(Obstacle::LocalSession);
         }
         if self.watches.bytes_of(watcher(connection.id)) > moves::WATCH_BYTES_MAX {
@@ -120,11 +122,7 @@ impl ShardState {
         if !self.proxies.arrivals.contains_key(&connection.id) {
             self.report_members(tree, connection);
             self.send_watches(connection);
-            let go_away = GoAway {
-                zxid: tree.last_zxid(),
-                asked_for_keeper: connection.keeper != KeeperUse::None,
-                uses_keeper: connection.is_clickhouse(),
-            };
+            let go_away = connection.go_away(tree.last_zxid());
             self.send_move(connection, &Message::GoAway(go_away));
         }
         self.close(connection);
@@ -137,17 +135,17 @@ impl ShardState {
         let table = std::mem::take(&mut self.watches);
         let (mut watches, mut bytes) = (Vec::new(), 0);
         for (_, kind, path) in table.watches_from(watcher(connection.id), 0) {
-            let Some(kind) = to_wire(kind) else {
+            if kind == WatchKind::ChildData {
                 // The client then reads the children again, and sets the watch on the next server.
                 self.send_missed(connection, EventType::NodeChildrenChanged, path);
                 continue;
-            };
+            }
             if bytes > 0 && bytes + path.len() > bytes_max {
                 self.send_move(connection, &Message::Watches(std::mem::take(&mut watches)));
                 bytes = 0;
             }
             bytes += WATCH_HEADER_BYTES + path.len();
-            watches.push(Watch { kind, path });
+            watches.push(Watch { kind: to_wire(kind), path });
         }
         if !watches.is_empty() {
             self.send_move(connection, &Message::Watches(watches));
@@ -202,22 +200,13 @@ impl ShardState {
     }
 }
 
-/// Returns `None` for a kind that cannot move, because not every release knows it.
-const fn to_wire(kind: WatchKind) -> Option<WatchType> {
+/// Returns `None` for a kind that fires in place of moving.
+const fn from_wire(kind: WatchType) -> Option<WatchKind> {
     match kind {
-        WatchKind::Data => Some(WatchType::Data),
-        WatchKind::Child => Some(WatchType::Child),
-        WatchKind::Persistent => Some(WatchType::Persistent),
-        WatchKind::PersistentRecursive => Some(WatchType::PersistentRecursive),
-        WatchKind::ChildData => None,
-    }
-}
-
-const fn from_wire(kind: WatchType) -> WatchKind {
-    match kind {
-        WatchType::Data => WatchKind::Data,
-        WatchType::Child => WatchKind::Child,
-        WatchType::Persistent => WatchKind::Persistent,
-        WatchType::PersistentRecursive => WatchKind::PersistentRecursive,
+        WatchType::Data => Some(WatchKind::Data),
+        WatchType::Child => Some(WatchKind::Child),
+        WatchType::Persistent => Some(WatchKind::Persistent),
+        WatchType::PersistentRecursive => Some(WatchKind::PersistentRecursive),
+        WatchType::ChildData => None,
     }
 }

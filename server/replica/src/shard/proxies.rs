@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tree::{ChangeCursor, RecentChanges, WatchTable};
+use jute::moves::{Progress, WatchType};
+use tree::{ChangeCursor, RecentChanges, WatchKind, WatchTable};
 
 use super::limits::{Limits, TIMER_CALLS_PER_TICK};
 use crate::request::ConnectionId;
@@ -37,6 +38,10 @@ pub(super) struct Proxies {
 pub(super) struct Reported {
     /// The version of the members.
     pub(super) members_zxid: Option<i64>,
+    /// Whether the session could move after a crash, so that its watches and progress are reported.
+    pub(super) is_movable: bool,
+    /// The last progress, with the number of frames before it, unless a watch has changed since.
+    pub(super) progress: Option<(Progress, u64)>,
 }
 
 /// A session that is moving to this shard.
@@ -78,10 +83,19 @@ impl Proxies {
         self.connections.remove(&id);
         self.shed.remove(&id);
         self.arrivals.remove(&id);
-        self.reported.remove(&id);
     }
 }
 
 fn recent_bytes(limits: &Limits) -> usize {
     (limits.connection_bytes / RECENT_BUDGET_DIVISOR).clamp(RECENT_BYTES_MIN, RECENT_BYTES_MAX)
+}
+
+pub(super) const fn to_wire(kind: WatchKind) -> WatchType {
+    match kind {
+        WatchKind::Data => WatchType::Data,
+        WatchKind::Child => WatchType::Child,
+        WatchKind::Persistent => WatchType::Persistent,
+        WatchKind::PersistentRecursive => WatchType::PersistentRecursive,
+        WatchKind::ChildData => WatchType::ChildData,
+    }
 }

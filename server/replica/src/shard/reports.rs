@@ -1,13 +1,16 @@
 //! What a shard tells a proxy unasked, after [`jute::moves::REQUEST_2`].
 //!
-//! A report never reaches the client, so it does not count as a response.
+//! A report never reaches the client, so it does not count as a response. A [`Progress`] ends
+//! each flush, so a crash rarely separates it from the output that it describes.
 
 use jute::data::permission;
-use jute::moves::Message;
-use tree::{DataTree, path};
+use jute::moves::{Message, Progress, Watch};
+use tree::{DataTree, JournalEntry, path};
 
 use super::Shard;
-use super::connection::Connection;
+use super::connection::{Connection, watcher};
+use super::core_view::HoldState;
+use super::proxies::to_wire;
 use super::state::ShardState;
 
 impl Shard {
@@ -16,12 +19,80 @@ impl Shard {
         for id in Vec::from_iter(self.state.proxies.reported.keys().copied()) {
             if let Some(connection) = self.connections.get_mut(&id) {
                 self.state.report_members(tree, connection);
+                // The flush appends it. Output at this point would keep back a heartbeat.
+                if self.state.unreported_progress(connection).is_some() {
+                    self.state.wake(connection);
+                }
             }
         }
     }
 }
 
 impl ShardState {
+    /// Starts the reports for a connection.
+    pub(super) fn start_reports(&mut self, tree: &DataTree, connection: &mut Connection) {
+        let is_movable = !self.limits.is_standalone
+            && self.has_global_session(tree, connection)
+            && self.watches.bytes_of(watcher(connection.id)) == 0;
+        self.proxies.reported.entry(connection.id).or_default().is_movable = is_movable;
+        if is_movable {
+            self.watches.start_journal(watcher(connection.id));
+        }
+        self.report_members(tree, connection);
+    }
+
+    /// Whether other servers know the connection's session.
+    pub(super) fn has_global_session(&self, tree: &DataTree, connection: &Connection) -> bool {
+        let timeout_ms = connection.session.and_then(|it| tree.session_timeout_ms(it.0));
+        timeout_ms.is_some() && !self.core.is_read_only()
+    }
+
+    /// Appends the changes to the connection's watches, and then its progress.
+    #[inline]
+    pub(super) fn report_progress(&mut self, connection: &mut Connection) {
+        if self.proxies.reported.contains_key(&connection.id) {
+            self.write_watch_changes(connection);
+            if let Some(progress) = self.unreported_progress(connection)
+                && let Some(reported) = self.proxies.reported.get_mut(&connection.id)
+            {
+                reported.progress = Some((progress, connection.traffic.sent));
+                self.write_message(connection, &Message::Progress(progress));
+            }
+        }
+    }
+
+    /// Appends the changes to the connection's watches, which then count against its memory.
+    #[inline]
+    pub(super) fn report_watches(&mut self, connection: &mut Connection) {
+        if self.proxies.reported.contains_key(&connection.id) {
+            self.write_watch_changes(connection);
+        }
+    }
+
+    fn write_watch_changes(&mut self, connection: &mut Connection) {
+        for JournalEntry { kind, path, is_set } in self.watches.take_journal(watcher(connection.id))
+        {
+            let watch = Watch { kind: to_wire(kind), path: &path };
+            self.write_message(connection, &Message::WatchChanged(watch, is_set));
+            self.proxies.reported.entry(connection.id).and_modify(|it| it.progress = None);
+        }
+    }
+
+    /// Returns the connection's progress, if a zxid describes it and the proxy does not have it.
+    fn unreported_progress(&self, connection: &Connection) -> Option<Progress> {
+        let reported = self.proxies.reported.get(&connection.id)?;
+        let (answered, seen) = (self.core.last_processed().0, connection.last_sent_zxid);
+        // A watch that was set on a newer tree must not get the events before that tree.
+        let has_newer_watch = seen > answered && self.watches.bytes_of(watcher(connection.id)) > 0;
+        let is_exact = connection.pending.is_empty()
+            && !self.watch_delivery.is_batching_events()
+            && matches!(self.core.hold, HoldState::Off)
+            && !has_newer_watch;
+        let progress = Progress { go_away: connection.go_away(answered.max(seen)), answered };
+        let is_new = reported.progress != Some((progress, connection.traffic.sent));
+        (reported.is_movable && is_exact && is_new).then_some(progress)
+    }
+
     /// Sends the members if they have changed, and if the client may read them.
     pub(super) fn report_members(&mut self, tree: &DataTree, connection: &mut Connection) {
         if self.core.is_current(tree)

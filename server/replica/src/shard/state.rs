@@ -12,7 +12,7 @@ use tree::acl::Superuser;
 use tree::{DataTree, WatchTable};
 
 use super::authenticator::Authenticator;
-use super::connection::{Connection, ConnectionState, buffer_bytes};
+use super::connection::{Connection, ConnectionState, buffer_bytes, watcher};
 use super::core_view::CoreView;
 use super::io::{ConnectionStatus, Micros};
 use super::latency::LatencyMeter;
@@ -197,6 +197,12 @@ impl ShardState {
         allocated
     }
 
+    /// Ends the reports for a connection. Returns whether they included its progress.
+    pub(super) fn stop_reports(&mut self, id: ConnectionId) -> bool {
+        self.watches.stop_journal(watcher(id));
+        self.proxies.reported.remove(&id).is_some_and(|it| it.is_movable)
+    }
+
     /// Schedules the connection to be flushed by the shell.
     pub(super) fn wake(&mut self, connection: &mut Connection) {
         self.outbox.wake(connection);
@@ -267,7 +273,9 @@ impl ShardState {
     /// Marks the connection to be closed once its output is written, and abandons its requests.
     pub(super) fn close(&mut self, connection: &mut Connection) {
         connection.state = ConnectionState::Closing;
-        self.proxies.reported.remove(&connection.id);
+        if self.stop_reports(connection.id) {
+            self.write_message(connection, &moves::Message::Closing);
+        }
         self.abandon(connection);
         self.release_permits(connection);
         self.wake(connection);

@@ -67,6 +67,7 @@ impl Shard {
     /// Removes one chunk of the watches of a closed connection. Returns true if more remain.
     /// [`closed`](Self::closed) removes all remaining watches at once.
     pub fn unwatch_chunk(&mut self, id: ConnectionId) -> bool {
+        self.state.stop_reports(id);
         self.state.watches.remove_some(watcher(id), UNWATCH_CHUNK_PATHS)
     }
 

@@ -120,6 +120,8 @@ impl Fixture {
             _ if header.xid == xid::NOTIFICATION => format!("event {}", header.zxid),
             Ok(Message::GoAway(it)) => format!("GoAway {}", it.zxid),
             Ok(Message::Watches(watches)) => format!("{} {}", watches[0].kind, watches[0].path),
+            Ok(Message::Progress(it)) => format!("Progress {} {}", it.go_away.zxid, it.answered),
+            Ok(Message::WatchChanged(watch, is_set)) => format!("{} {is_set}", watch.kind),
             Ok(message) => format!("{message:?}"),
             Err(_) => format!("error {}", header.err),
         }))
@@ -285,6 +287,36 @@ fn members_are_reported_when_they_change() {
         it.tree.set_config(b"a", version, 0);
         it.shard.on_timer(&it.tree);
         assert_eq!(it.run(9).contains(&"Members([97])".to_owned()), is_reported);
+    }
+}
+
+#[test]
+fn progress_follows_the_watches_and_waits_for_a_tree_that_a_watch_has_seen() {
+    let mut it = Fixture::proxied(GLOBAL);
+    it.ask(moves::REQUEST_2);
+    let (applied, read) = (it.apply(), |watch| ReadRequest { path: "/".into(), watch });
+    it.request(1, OpCode::Exists.code(), &read(false));
+    assert_eq!(it.run(0)[1..], ["Progress 2 1"]);
+    it.request(2, OpCode::Exists.code(), &read(true));
+    assert_eq!(it.run(0)[1..], ["Data true"]);
+    it.core(applied);
+    assert_eq!([it.run(0), it.run(0)].concat(), ["Progress 2 2"]);
+    it.change(1);
+    assert_eq!(it.run(0), ["event 3", "Data false", "Progress 3 3"]);
+    it.request(3, OpCode::Sync.code(), &"/");
+    it.change(1);
+    assert!(it.run(0).is_empty());
+    it.core(ShardOutput::SessionMoved { session: GLOBAL });
+    assert_eq!(it.run(0), ["Closing"]);
+}
+
+#[test]
+fn progress_is_not_reported_for_a_session_that_no_other_server_knows() {
+    for (session, is_standalone) in [(SessionId(6), false), (GLOBAL, true)] {
+        let mut it = Fixture::with(session, Limits { is_standalone, ..Limits::default() });
+        it.ask(moves::REQUEST_2);
+        it.change(1);
+        assert!(it.run(0).is_empty());
     }
 }
 

@@ -20,11 +20,24 @@ pub(crate) struct Proxy {
     pub(crate) timer_at: Time,
     /// The number of moves that the client did not notice.
     pub(crate) moves: u64,
+    /// The number of those that began without a `GoAway`.
+    pub(crate) moves_after_crashes: u64,
+    /// Whether a server connection has ended unexpectedly since the last move.
+    pub(crate) has_lost_server: bool,
 }
 
 impl Proxy {
     pub(crate) fn new(turn: usize) -> Self {
         let servers = Servers::new(turn);
-        Self { relay: None, servers, tried: Vec::new(), link: FIRST_LINK, timer_at: 0, moves: 0 }
+        Self {
+            relay: None,
+            servers,
+            tried: Vec::new(),
+            link: FIRST_LINK,
+            timer_at: 0,
+            moves: 0,
+            moves_after_crashes: 0,
+            has_lost_server: false,
+        }
     }
 }

@@ -127,7 +127,9 @@ impl Model {
         if session == 0 {
             return self.check_reaper(context, verdict).map(|()| Vec::new());
         }
-        if replica::request::is_move_xid(xid)
+        // After a crash, a proxy repeats a request. The old server's copy is refused, before or
+        // after the new one is executed.
+        if (replica::request::is_move_xid(xid) || self.has_proxies)
             && *verdict == Verdict::Refused(ErrorCode::SessionMoved.code())
         {
             return Ok(Vec::new());

@@ -96,6 +96,8 @@ pub(crate) struct Model {
     pub(super) last: i64,
     /// Whether a leader may lack `reconfigEnabled` and refuse changes for that reason.
     pub(crate) mixes_reconfig: bool,
+    /// Whether a proxy may send a request to a second server.
+    pub(crate) has_proxies: bool,
     /// Whether a standby serves the clients. It shows its own members in `/zookeeper/config`.
     pub(crate) has_standby: bool,
     /// The optional features that the servers should have.
@@ -142,6 +144,7 @@ impl Model {
             digest: 0,
             last: 0,
             mixes_reconfig: false,
+            has_proxies: false,
             has_standby: false,
             features: replica::Features::default(),
             local: BTreeMap::new(),

@@ -287,6 +287,12 @@ impl World {
             return (vec![input], None);
         };
         let bug_state = &mut process.bug_state;
+        if let Input::Connect { connect, .. } = &mut input
+            && let Some(condition) = &mut connect.condition
+            && injected_bug == InjectedBug::WriteRepeatedAfterCrash
+        {
+            condition.after = i64::MAX;
+        }
         match &mut input {
             Input::Message { message: PeerMessage::Zab(message), .. }
                 if let Some(acks) =

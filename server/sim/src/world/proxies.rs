@@ -1,9 +1,12 @@
-//! Runs clients behind `zab proxy`, and makes the servers give up connections often.
+//! Runs clients behind `zab proxy`, and makes the servers give up or lose connections often.
 //!
 //! A client does not learn of a move, so the usual checks apply across it: each write takes effect
 //! once and in order, and each watch gets exactly the events of the model.
 
 use bytes::Bytes;
+use jute::moves::{self, Message};
+use jute::request::RequestHeader;
+use jute::{Decode as _, Encode as _, frame};
 use relay::{Action, Credentials, Relay, Settings};
 use replica::Input;
 
@@ -11,12 +14,14 @@ use super::{Event, Phase, World};
 use crate::check::name;
 use crate::client::{ClientEvent, Proxy};
 use crate::host::HostEvent;
+use crate::injected_bugs::InjectedBug;
 use crate::profile::MS;
 use crate::trace::Time;
 
 impl World {
     /// Puts a proxy before most clients.
     pub(super) fn add_proxies(&mut self) {
+        self.check.model.has_proxies = true;
         for (index, client) in self.clients.iter_mut().enumerate() {
             client.proxy = (!client.random.one_in(4)).then(|| Proxy::new(index));
         }
@@ -59,6 +64,9 @@ impl World {
     }
 
     pub(super) fn proxy_receives(&mut self, client: usize, bytes: &[u8]) {
+        if self.phase == Phase::Safety && self.random.one_in(16) {
+            self.reset_server_connection(client);
+        }
         self.run_relay(client, |relay, now_ms| relay.on_client_input(now_ms, bytes));
         // The move starts while these requests are in flight.
         if self.phase == Phase::Safety && self.random.one_in(12) {
@@ -67,8 +75,20 @@ impl World {
         }
     }
 
+    /// Soon ends a server connection for the proxy alone. To the proxy that is a crash, but the
+    /// server still executes the requests that reach it, perhaps after the session has moved.
+    fn reset_server_connection(&mut self, client: usize) {
+        let at = self.now + self.random.below(4 * self.profile.delay_us.1 + 1);
+        let delayed_until = self.now + self.random.pick(&[0, 0, 5 * MS, 300 * MS]);
+        let it = &mut self.clients[client];
+        it.to_server_at = it.to_server_at.max(delayed_until);
+        let attempt = it.link();
+        self.schedule(at, Event::Client { client, attempt, event: ClientEvent::Closed });
+    }
+
     /// Handles an event of a proxy's server connection, or its timer.
     pub(super) fn proxy_event(&mut self, client: usize, event: &ClientEvent) {
+        self.proxy(client).has_lost_server |= matches!(event, ClientEvent::Closed);
         self.run_relay(client, |relay, now_ms| match event {
             ClientEvent::Bytes(bytes) => relay.on_server_input(now_ms, bytes),
             ClientEvent::Closed => relay.on_server_closed(now_ms, "the connection has ended"),
@@ -98,7 +118,11 @@ impl World {
                     self.proxy(client).servers.avoid(host, now / MS + avoid_ms);
                     self.proxy_hangs_up(client);
                 }
-                Action::Moved { .. } => self.proxy(client).moves += 1,
+                Action::Moved { is_after_crash, .. } => {
+                    let proxy = self.proxy(client);
+                    (proxy.moves, proxy.has_lost_server) = (proxy.moves + 1, false);
+                    proxy.moves_after_crashes += u64::from(is_after_crash);
+                }
                 Action::Close(close) => {
                     if close.reason == relay::Reason::Malformed {
                         self.check.fail("Wire", close.why);
@@ -113,6 +137,7 @@ impl World {
             (self.proxy(client).link, Bytes::copy_from_slice(relay.server_output()));
         if !bytes.is_empty() {
             relay.on_server_written(bytes.len());
+            let bytes = self.alter_handover(client, bytes);
             self.send_to_server(client, HostEvent::Bytes { client, attempt, bytes });
         }
         let (at, proxy) = (relay.wake_at_ms() * MS, self.proxy(client));
@@ -121,6 +146,21 @@ impl World {
             proxy.timer_at = at;
             self.schedule(at, Event::Client { client, attempt, event: ClientEvent::Watchdog });
         }
+    }
+
+    /// For an injected bug: drops the watches with which a proxy's output starts after a crash.
+    fn alter_handover(&mut self, client: usize, mut bytes: Bytes) -> Bytes {
+        let header = RequestHeader { xid: moves::XID, op: moves::OP }.to_bytes();
+        while self.injected_bug == Some(InjectedBug::EventMissedAfterCrash)
+            && self.proxy(client).has_lost_server
+            && let Ok(Some(body)) = frame::peek(&bytes, usize::MAX)
+            && body
+                .strip_prefix(&header[..])
+                .is_some_and(|it| matches!(Message::decode_all(it), Ok(Message::Watches(_))))
+        {
+            bytes = bytes.slice(size_of::<i32>() + body.len()..);
+        }
+        bytes
     }
 
     fn proxy(&mut self, client: usize) -> &mut Proxy {

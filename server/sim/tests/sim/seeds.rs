@@ -38,6 +38,7 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
                     sum.faults += summary.faults;
                     sum.responses += summary.responses;
                     sum.moves += summary.moves;
+                    sum.moves_after_crashes += summary.moves_after_crashes;
                     sum.coverage.add(&summary.coverage);
                 }
                 Err(violation) => failures.push(explain(seed, options, &violation)),
@@ -55,6 +56,7 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
         sum.faults += others.faults;
         sum.responses += others.responses;
         sum.moves += others.moves;
+        sum.moves_after_crashes += others.moves_after_crashes;
         sum.coverage.add(&others.coverage);
         (failures, sum)
     })
@@ -117,9 +119,11 @@ fn clients_of_a_proxy_notice_no_move_under_random_faults() {
     let options = Options { has_proxies: true, ..Options::default() };
     let count = number("SIM_SEEDS", SEEDS) / 5;
     let (failures, sum) = run_all(number("SIM_FROM", 0), count, options);
-    println!("{count} seeds: {} moves, {} faults", sum.moves, sum.faults);
+    let Summary { moves, moves_after_crashes, faults, .. } = sum;
+    println!("{count} seeds: {moves} moves, {moves_after_crashes} after crashes, {faults} faults");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(sum.faults > 0 && sum.moves > count, "the seeds must inject faults and move sessions");
+    assert!(moves_after_crashes > 0, "the seeds must move sessions without a GoAway");
 }
 
 #[test]
