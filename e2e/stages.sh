@@ -478,7 +478,7 @@ stage_fleet() { # one operator with many ensembles, on a separate API server; FL
 stage_interop_long() { # the long interoperability tests: all network faults, large reconfigurations
   use_optimized_server
   run_test interop --ignored --test-threads=1 --skip curator:: --skip differential:: --skip kazoo:: \
-    --skip s3:: --skip abuse:: --skip linearizability:: --skip disks::
+    --skip s3:: --skip abuse:: --skip linearizability:: --skip disks:: --skip proxy::
 }
 stage_differential() { # a million random requests against Apache ZooKeeper and zab-server, and shorter runs on ensembles
   use_optimized_server
@@ -506,6 +506,7 @@ stage_elections() { # 100 elections under Curator and kazoo, and Porcupine's che
 stage_applications() { # Kafka, Solr, Flink, Curator and ClickHouse in a rolling restart and after a killed leader; APPLICATION selects one
   use_optimized_server
   run_test applications --test-threads=1 --nocapture "${APPLICATION:-}"
+  [[ -n ${APPLICATION:-} ]] || run_test interop proxy:: --ignored --nocapture
 }
 stage_soak_servers() { # five servers and an archiver under faults, for SOAK_MINUTES; no resource may grow
   soak_servers soak_servers servers::servers_ trend::

@@ -64,6 +64,35 @@ impl Program {
         process.wait_until("it is ready", TIMEOUT, is_ready).unwrap();
         process
     }
+
+    fn start_with_ports(&self, servers: &Servers, options: &[&str]) -> Process {
+        let ports = [(); 6].map(|()| free_port().to_string());
+        self.start(servers, options, &ports.each_ref().map(String::as_str))
+    }
+}
+
+fn wait_for_writes(process: &mut Process, servers: &Servers) {
+    let writes = || log(servers).matches("@written ").count();
+    let enough = writes() + RECOVERY_WRITES;
+    process.wait_until("it writes again", TIMEOUT, || writes() >= enough).unwrap();
+}
+
+/// Returns how many of ten crashes `program` does not notice behind the proxy.
+pub(crate) fn count_unnoticed_crashes(program: &Program) -> usize {
+    let mut servers = Servers::start(Route::Proxy);
+    let mut process = program.start_with_ports(&servers, &[]);
+    let sessions = servers.sessions().len();
+    let unnoticed = servers.count_unnoticed_crashes(|servers| {
+        servers.wait_for_sessions(sessions);
+        wait_for_writes(&mut process, servers);
+    });
+    let log = stop(process, &servers);
+    let [restarts, failed] = ["@restarted", "@failed "].map(|it| log.matches(it).count());
+    let name = program.class;
+    println!(
+        "{name}: {unnoticed} of 10 crashes unnoticed, {restarts} restarts, {failed} failed writes"
+    );
+    unnoticed
 }
 
 /// Lets a program make its final checks, and returns its log.
@@ -94,16 +123,13 @@ pub(crate) struct Seen {
 /// it loses no write, and that it notices nothing of the rolling restart behind the proxy.
 pub(crate) fn observe(program: &Program, route: Route, options: &[&str]) -> [Seen; 2] {
     let mut servers = Servers::start(route);
-    let ports = [(); 6].map(|()| free_port().to_string());
-    let mut process = program.start(&servers, options, &ports.each_ref().map(String::as_str));
+    let mut process = program.start_with_ports(&servers, options);
     let session_count = servers.sessions().len();
     assert!(session_count > 0);
 
     let mut recover = |servers: &Servers, sessions: &mut BTreeSet<String>| {
         servers.wait_for_sessions(session_count);
-        let writes = || log(servers).matches("@written ").count();
-        let enough = writes() + RECOVERY_WRITES;
-        process.wait_until("it writes again", TIMEOUT, || writes() >= enough).unwrap();
+        wait_for_writes(&mut process, servers);
         sessions.extend(servers.sessions());
     };
     let [restart, kill] = [false, true].map(|is_killed| {

@@ -7,9 +7,11 @@ mod servers;
 
 mod application;
 
+use std::time::Duration;
+
 use serde_json::Value;
 
-use application::{Program, observe};
+use application::{Program, count_unnoticed_crashes, observe};
 use servers::{Route, Servers};
 
 #[test]
@@ -86,4 +88,33 @@ fn curator_latches_lead_again_after_a_disconnect() {
             assert!(is_unnoticed == (route == Route::Proxy) || (is_killed && !is_unnoticed));
         }
     }
+}
+
+#[test]
+fn flink_notices_few_crashes_behind_the_proxy() {
+    assert!(count_unnoticed_crashes(&Program::application("Flink")) >= 8);
+}
+
+#[test]
+fn clickhouse_notices_few_crashes_behind_the_proxy() {
+    assert!(count_unnoticed_crashes(&Program::application("ClickHouse")) >= 8);
+}
+
+#[test]
+fn curator_notices_few_crashes_behind_the_proxy() {
+    let program = Program::compile("curator-5.9.0", "curator", "Latches");
+    let mut servers = Servers::start(Route::Proxy);
+    let process = program.start(&servers, &[], &["/latches"]);
+    let sessions = servers.sessions().len();
+    let unnoticed = servers.count_unnoticed_crashes(|servers| {
+        servers.wait_for_sessions(sessions);
+        // The clients write meanwhile.
+        std::thread::sleep(Duration::from_secs(1));
+    });
+    let log = application::stop(process, &servers);
+    println!(
+        "Curator: {unnoticed} of 10 crashes unnoticed, {:?}",
+        log.lines().find(|it| it.starts_with('{'))
+    );
+    assert!(unnoticed >= 8);
 }

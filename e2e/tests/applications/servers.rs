@@ -82,6 +82,29 @@ impl Servers {
         }
     }
 
+    /// Kills the server with the most sessions ten times, and calls `recover` after each restart.
+    /// Returns the number of crashes in which the proxy disconnected no client.
+    pub(crate) fn count_unnoticed_crashes(&mut self, mut recover: impl FnMut(&Self)) -> usize {
+        let counts = |servers: &Self| {
+            let mut stats = servers.proxy.as_ref().unwrap().stats();
+            stats.closes.remove(&proxy::Reason::Client);
+            (stats.moves, stats.closes)
+        };
+        let is_unnoticed = |number: &u64| {
+            // `recover` ends at a write, so the crashes would all meet the work that follows one.
+            std::thread::sleep(std::time::Duration::from_millis(53 * number));
+            let (moves, closes) = counts(self);
+            let busiest = MEMBERS.into_iter().max_by_key(|id| self.sessions_on(*id).len()).unwrap();
+            self.ensemble.kill(busiest).unwrap();
+            self.ensemble.restart(busiest).unwrap();
+            self.ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).unwrap();
+            recover(self);
+            println!("after a crash of server {busiest}: {:?}", counts(self));
+            counts(self).0 > moves && counts(self).1 == closes
+        };
+        (0..10).filter(is_unnoticed).count()
+    }
+
     /// Makes the server with the most sessions the leader, and kills it. The clients of the other
     /// servers keep their connections, so a leader without sessions would test little.
     pub(crate) fn kill_leader(&mut self) {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{scope, sleep};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ::proxy::Reason;
 use e2e::local::ensemble::Ensemble;
@@ -155,16 +155,19 @@ fn session_outlives_the_replacement_of_all_members() {
     assert!(proxy.stats().closes.is_empty());
 }
 
-/// Sets `path` about 20 times a second until `stop` is set or the connection ends.
-/// Returns whether the connection has lasted. A write that is executed twice fails on its version.
-fn write_versions(mut client: RawClient, path: &str, stop: &AtomicBool) -> bool {
+/// Sets `path` about 20 times a second until `stop` is set, and returns the longest wait. Returns
+/// `None` if the connection ends or stalls. A write that is executed twice fails on its version.
+fn write_versions(mut client: RawClient, path: &str, stop: &AtomicBool) -> Option<Duration> {
+    let mut longest = Duration::ZERO;
     for version in (0..).take_while(|_| !stop.load(Relaxed)) {
-        let request = SetDataRequest { path: path.into(), data: None, version };
-        let Ok(response) = client.call(OpCode::SetData, &request) else { return false };
+        let (request, sent) =
+            (SetDataRequest { path: path.into(), data: None, version }, Instant::now());
+        let response = client.call(OpCode::SetData, &request).ok()?;
         assert_eq!(response.err, 0, "{path} at version {version}");
+        longest = longest.max(sent.elapsed());
         sleep(Duration::from_millis(50));
     }
-    true
+    Some(longest)
 }
 
 /// Returns the number of events that a client gets before the response to a `sync`.
@@ -174,52 +177,97 @@ fn events(client: &mut RawClient) -> usize {
     std::iter::repeat_with(&mut reply).take_while(|it| it.xid == xid::NOTIFICATION).count()
 }
 
+/// Kills or stops a server under 30 writers and 3 watchers, and checks that no watcher notices.
+/// Returns the longest wait of each writer of that server, or `None` if it was disconnected.
+fn lose_server(is_leader: bool, is_silent: bool) -> Vec<Option<Duration>> {
+    let (mut ensemble, proxy) = start(&format!("proxy-lost-{is_leader}-{is_silent}"));
+    let paths = Vec::from_iter((0..30).map(|number| format!("/{number}")));
+    let mut writers = Vec::from_iter(paths.iter().map(|_| connect(&proxy)));
+    for (writer, path) in writers.iter_mut().zip(&paths) {
+        let acl = Some(vec![GivenAcl::OPEN]);
+        let create = CreateRequest { path: path.into(), data: None, acl, flags: 0 };
+        assert_eq!(writer.call(OpCode::Create, &create).unwrap().err, 0);
+    }
+    // Each server gets one watcher, whose one-shot watch fires before the fault.
+    let mut watchers = [(); 3].map(|()| connect(&proxy));
+    for watcher in &mut watchers {
+        events(watcher);
+        watcher.call(OpCode::Exists, &ReadRequest { path: "/1".into(), watch: true }).unwrap();
+        watcher.call(OpCode::AddWatch, &AddWatchRequest { path: "/0".into(), mode: 0 }).unwrap();
+    }
+    let leader = ensemble.leader().unwrap();
+    let (lost, stop) = (if is_leader { leader } else { leader % 3 + 1 }, &AtomicBool::new(false));
+    let waits = scope(|scope| {
+        let start = |(client, path): (RawClient, &String)| {
+            let (path, server) = (path.clone(), first_server(&client));
+            sleep(Duration::from_millis(7));
+            (server, scope.spawn(move || write_versions(client, &path, stop)))
+        };
+        let running = Vec::from_iter(writers.into_iter().zip(&paths).map(start));
+        sleep(Duration::from_secs(1));
+        if is_silent {
+            ensemble.running(lost).unwrap().pause().unwrap();
+            sleep(Duration::from_secs(3));
+        }
+        // A writer that has returned to the silent server would otherwise wait for its timeout.
+        ensemble.kill(lost).unwrap();
+        sleep(Duration::from_secs(1));
+        stop.store(true, Relaxed);
+        let waits = running.into_iter().map(|(server, it)| (server, it.join().unwrap()));
+        Vec::from_iter(waits.filter(|(server, _)| *server == lost).map(|(_, wait)| wait))
+    });
+    for watcher in &mut watchers {
+        let count = events(watcher);
+        let read = ReadRequest { path: "/0".into(), watch: false };
+        let stat = Stat::decode_all(&watcher.call(OpCode::Exists, &read).unwrap().body).unwrap();
+        assert_eq!(count, stat.version as usize + 1);
+    }
+    waits
+}
+
 #[test]
 fn crash_disconnects_no_watcher_and_repeats_no_write() {
     for is_leader in [false, true] {
-        let (mut ensemble, proxy) = start(&format!("proxy-crash-{is_leader}"));
-        let paths = Vec::from_iter((0..30).map(|number| format!("/{number}")));
-        let mut writers = Vec::from_iter(paths.iter().map(|_| connect(&proxy)));
-        for (writer, path) in writers.iter_mut().zip(&paths) {
-            let acl = Some(vec![GivenAcl::OPEN]);
-            let create = CreateRequest { path: path.into(), data: None, acl, flags: 0 };
-            assert_eq!(writer.call(OpCode::Create, &create).unwrap().err, 0);
-        }
-        // Each server gets one watcher, whose one-shot watch fires before the crash.
-        let mut watchers = [(); 3].map(|()| connect(&proxy));
-        for watcher in &mut watchers {
-            events(watcher);
-            watcher.call(OpCode::Exists, &ReadRequest { path: "/1".into(), watch: true }).unwrap();
-            watcher
-                .call(OpCode::AddWatch, &AddWatchRequest { path: "/0".into(), mode: 0 })
-                .unwrap();
-        }
-        let leader = ensemble.leader().unwrap();
-        let (killed, stop) =
-            (if is_leader { leader } else { leader % 3 + 1 }, &AtomicBool::new(false));
-        let hit = writers.iter().filter(|it| first_server(it) == killed).count();
-        let lost = scope(|scope| {
-            let start = |(client, path): (RawClient, &String)| {
-                let path = path.clone();
-                sleep(Duration::from_millis(7));
-                scope.spawn(move || write_versions(client, &path, stop))
-            };
-            let running = Vec::from_iter(writers.into_iter().zip(&paths).map(start));
-            sleep(Duration::from_secs(1));
-            ensemble.kill(killed).unwrap();
-            sleep(Duration::from_secs(1));
-            stop.store(true, Relaxed);
-            running.into_iter().map(|it| it.join().unwrap()).filter(|it| !it).count()
-        });
-        println!("leader: {is_leader}, {lost} of {hit} writers lost, {:?}", proxy.stats());
-        for watcher in &mut watchers {
-            let count = events(watcher);
-            let read = ReadRequest { path: "/0".into(), watch: false };
-            let stat =
-                Stat::decode_all(&watcher.call(OpCode::Exists, &read).unwrap().body).unwrap();
-            assert_eq!(count, stat.version as usize + 1);
-        }
+        lose_server(is_leader, false);
     }
+}
+
+#[test]
+fn sessions_leave_a_server_that_stays_silent() {
+    for is_leader in [false, true] {
+        let (ensemble, proxy) = start(&format!("proxy-silent-{is_leader}"));
+        let leader = ensemble.leader().unwrap();
+        let silent = if is_leader { leader } else { leader % 3 + 1 };
+        let mut clients = std::iter::repeat_with(|| connect(&proxy));
+        let mut client = clients.find(|it| first_server(it) == silent).unwrap();
+        client.call(OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode: 0 }).unwrap();
+        // The server says for the first time that it is alive.
+        sleep(Duration::from_secs(2));
+        ensemble.running(silent).unwrap().pause().unwrap();
+        let set = SetDataRequest { path: "/".into(), data: None, version: 0 };
+        let xid = client.send(OpCode::SetData, &set).unwrap();
+        let replies = [(); 2].map(|()| client.receive_reply().unwrap().unwrap());
+        assert_eq!(replies.map(|it| (it.xid, it.err)), [(xid::NOTIFICATION, 0), (xid, 0)]);
+    }
+}
+
+#[test]
+#[ignore = "takes two minutes, and needs an idle host; the stage applications runs it"]
+fn nine_of_ten_writers_stay_connected_when_their_server_is_lost() {
+    let (mut all_moved, mut all) = (0, 0);
+    for (is_leader, is_silent) in [(false, false), (true, false), (false, true), (true, true)] {
+        let waits = Vec::from_iter((0..8).flat_map(|_| lose_server(is_leader, is_silent)));
+        let mut moved = Vec::from_iter(waits.iter().flatten());
+        moved.sort();
+        let (count, median, longest) = (moved.len(), moved[moved.len() / 2], moved.last());
+        println!(
+            "leader: {is_leader}, silent: {is_silent}: {count} of {} writers moved; \
+             median pause {median:?}, longest {longest:?}",
+            waits.len()
+        );
+        (all_moved, all) = (all_moved + count, all + waits.len());
+    }
+    assert!(10 * all_moved >= 9 * all);
 }
 
 #[test]

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use e2e::local::ensemble::Ensemble;
 use e2e::local::proxy::LocalProxy;
-use e2e::local::server::Kind::Zab;
+use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::TIMEOUT;
 use jute::OpCode;
-use jute::request::{CreateRequest, GivenAcl, ReadRequest, SetDataRequest, xid};
+use jute::request::{CreateRequest, GivenAcl, ReadRequest, SaslToken, SetDataRequest, xid};
 use testkit::frames;
 use testkit::raw_client::{Encoded, RawClient, open_socket};
 
@@ -40,6 +40,8 @@ enum Work {
     /// A response takes several socket writes, so a pause can start in its middle.
     LargeReads,
     Writes,
+    /// Reads after a SASL request, which the proxy cannot repeat on another server.
+    SaslReads,
 }
 
 /// Forwards loopback connections to `target`, except while `gate` is locked for writing.
@@ -80,6 +82,9 @@ fn work(mut client: RawClient, work: Work, stop: &AtomicBool) -> bool {
     let read = |path: &'static str| ReadRequest { path: path.into(), watch: true };
     let write = SetDataRequest { path: "/".into(), data: None, version: -1 };
     let mut pinged = Instant::now();
+    if work == Work::SaslReads {
+        client.call(OpCode::Sasl, &SaslToken { token: Some(&[]) }).unwrap();
+    }
     while !stop.load(Relaxed) {
         sleep(Duration::from_millis(50));
         let sent = match work {
@@ -91,7 +96,7 @@ fn work(mut client: RawClient, work: Work, stop: &AtomicBool) -> bool {
                 pinged = Instant::now();
                 Ok(xid::PING)
             }
-            Work::Reads => client.send(OpCode::Exists, &read("/large")),
+            Work::Reads | Work::SaslReads => client.send(OpCode::Exists, &read("/large")),
             Work::LargeReads => client.send(OpCode::GetData, &read("/large")),
             Work::Writes => client.send(OpCode::SetData, &write),
         };
@@ -108,15 +113,38 @@ fn succeeds(client: &mut RawClient, xid: i32) -> bool {
     replies.find(|it| it.xid == xid).is_some_and(|it| it.err == 0)
 }
 
-#[test]
-#[ignore = "takes two minutes; the stage interop_long runs it"]
-fn pause_that_is_short_for_the_session_timeout_disconnects_no_client() {
-    let config = "tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=1024\n";
+/// Runs the clients of each cell through `address` during `fault`. Returns each cell's timeout and
+/// work, and how many of its three clients were disconnected.
+fn run_cells(address: SocketAddr, fault: impl FnOnce()) -> Vec<(i32, Work, usize)> {
+    let stop = &AtomicBool::new(false);
+    scope(|scope| {
+        let kinds = [Work::Idle, Work::Reads, Work::LargeReads, Work::Writes, Work::SaslReads];
+        // The proxy gives each server one of the three clients of a cell.
+        let cells = [6_000, 30_000].map(|timeout_ms| {
+            kinds.map(|kind| {
+                let clients = [(); 3].map(|()| connect(address, timeout_ms));
+                (timeout_ms, kind, clients.map(|it| scope.spawn(move || work(it, kind, stop))))
+            })
+        });
+        sleep(Duration::from_secs(1));
+        fault();
+        sleep(Duration::from_secs(2));
+        stop.store(true, Relaxed);
+        Vec::from_iter(cells.into_iter().flatten().map(|(timeout_ms, kind, clients)| {
+            (timeout_ms, kind, clients.map(|it| usize::from(!it.join().unwrap())).iter().sum())
+        }))
+    })
+}
+
+/// Prints the table for an ensemble whose first leader is a `third` server, and checks its cells.
+fn check_pauses(name: &str, third: Kind, lines: &str, faults: &[Paused]) {
+    let config = format!("tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=1024\n{lines}");
     let mut failures = Vec::new();
-    for paused in [Paused::Follower, Paused::Leader, Paused::Network, Paused::Proxy] {
-        let mut ensemble =
-            Ensemble::configured(&format!("proxy-pause-{paused:?}"), &[Zab; 3], config).unwrap();
-        ensemble.serve(&MEMBERS).unwrap();
+    for &paused in faults {
+        let directory = format!("proxy-pause-{name}-{paused:?}");
+        let mut ensemble = Ensemble::configured(&directory, &[Zab, Zab, third], &config).unwrap();
+        assert_eq!(ensemble.serve(&[2, 3]).unwrap(), 3);
+        ensemble.start(1).unwrap();
         let (data, acl) = (vec![0; 200_000], Some(vec![GivenAcl::OPEN]));
         let create = CreateRequest { path: "/large".into(), data: Some(&data), acl, flags: 0 };
         let [server_gate, client_gate] = [(); 2].map(|()| Arc::new(RwLock::new(())));
@@ -125,51 +153,56 @@ fn pause_that_is_short_for_the_session_timeout_disconnects_no_client() {
         for pause_ms in PAUSES_MS {
             let leader = ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).unwrap();
             let proxy = LocalProxy::start(&servers.map(|it| it.to_string()).join(",")).unwrap();
-            let (address, stop) =
-                (forward(proxy.address.parse().unwrap(), &client_gate), &AtomicBool::new(false));
+            let address = forward(proxy.address.parse().unwrap(), &client_gate);
             connect(address, 30_000).call(OpCode::Create, &create).unwrap();
-            scope(|scope| {
-                let kinds = [Work::Idle, Work::Reads, Work::LargeReads, Work::Writes];
-                // The proxy gives each server one of the three clients of a cell.
-                let cells = [6_000, 30_000].map(|timeout_ms| {
-                    kinds.map(|kind| {
-                        let clients = [(); 3].map(|()| connect(address, timeout_ms));
-                        (
-                            timeout_ms,
-                            kind,
-                            clients.map(|it| scope.spawn(move || work(it, kind, stop))),
-                        )
-                    })
-                });
-                sleep(Duration::from_millis(500));
-                let pause = Duration::from_millis(pause_ms);
+            let pause = Duration::from_millis(pause_ms);
+            let cells = run_cells(address, || {
                 if let Paused::Follower | Paused::Leader = paused {
                     let id = if paused == Paused::Leader { leader } else { leader % 3 + 1 };
                     ensemble.running(id).unwrap().pause().unwrap();
                     sleep(pause);
                     ensemble.running(id).unwrap().resume().unwrap();
                 } else {
-                    let _locked = (
-                        server_gate.write(),
-                        (paused == Paused::Proxy).then(|| client_gate.write()),
-                    );
+                    let is_proxy = paused == Paused::Proxy;
+                    let _locked = (server_gate.write(), is_proxy.then(|| client_gate.write()));
                     sleep(pause);
                 }
-                sleep(Duration::from_secs(2));
-                stop.store(true, Relaxed);
-                for (timeout_ms, kind, clients) in cells.into_iter().flatten() {
-                    let lost =
-                        clients.map(|it| it.join().unwrap()).iter().filter(|it| !**it).count();
-                    let cell =
-                        format!("{paused:?} {pause_ms} ms, {kind:?}, timeout {timeout_ms} ms");
-                    println!("{cell}: {lost} of 3 disconnected");
-                    // With less time to spare, the result depends on the speed of the machine.
-                    let must_stay =
-                        timeout_ms == 30_000 && (paused != Paused::Leader || pause_ms < HOLD_MS);
-                    failures.extend((lost > 0 && must_stay).then_some(cell));
-                }
             });
+            println!(
+                "the proxy moved {} sessions, and closed {:?}",
+                proxy.stats().moves,
+                proxy.stats().closes
+            );
+            for (timeout_ms, kind, lost) in cells {
+                let cell =
+                    format!("{name} {paused:?} {pause_ms} ms, {kind:?}, timeout {timeout_ms} ms");
+                println!("{cell}: {lost} of 3 disconnected");
+                let is_server = matches!(paused, Paused::Follower | Paused::Leader);
+                // With less time to spare, the result depends on the speed of the machine.
+                let must_stay = pause_ms < HOLD_MS || (timeout_ms == 30_000 && !is_server);
+                failures.extend((lost > 0 && must_stay).then_some(cell));
+            }
         }
     }
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+#[ignore = "takes two minutes; the stage interop_long runs it"]
+fn short_pause_disconnects_no_client() {
+    let faults = [Paused::Follower, Paused::Leader, Paused::Network, Paused::Proxy];
+    check_pauses("global", Zab, "", &faults);
+}
+
+#[test]
+#[ignore = "takes a minute; the stage interop_long runs it"]
+fn short_pause_disconnects_no_local_session() {
+    let lines = "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n";
+    check_pauses("local", Zab, lines, &[Paused::Follower, Paused::Network]);
+}
+
+#[test]
+#[ignore = "takes a minute; the stage interop_long runs it"]
+fn short_pause_disconnects_no_client_under_an_apache_leader() {
+    check_pauses("apache", Java, "", &[Paused::Follower, Paused::Network]);
 }

@@ -3,14 +3,15 @@
 //! ```text
 //! proxy → old server   auth ip REQUEST      the response repeats REQUEST
 //! old server → proxy   Watches …, GoAway    when the server gives up the connection
-//! proxy → new server   connect, Condition   the leader checks the condition
+//! proxy → new server   connect, Trailer     the leader checks its condition
 //! proxy → new server   auth ip REQUEST
 //! proxy → new server   Watches …, GoAway    unchanged
 //! new server → proxy   the missed events, then Restored
 //! ```
 //!
-//! A server that crashes sends no `GoAway`. After [`REQUEST_2`], it therefore keeps reporting each
-//! change of the watches, and its [`Progress`]. The proxy builds the last messages from those.
+//! A server that crashes or goes silent sends no `GoAway`. After [`REQUEST_2`], it therefore keeps
+//! reporting each change of the watches, and its [`Progress`]. The proxy builds the last messages
+//! from those.
 //!
 //! A server sends a [`Message`] after a reply header with [`XID`]. A proxy sends one after a
 //! request header with [`XID`] and [`OP`].
@@ -79,8 +80,7 @@ record! {
 }
 
 record! {
-    /// What the leader checks before it lets a proxy resume a session. It follows [`OP`] at the end
-    /// of a connect request, where other servers ignore it.
+    /// What the leader checks before it lets a proxy resume a session.
     #[derive(Copy)]
     Condition {
         /// The session has no later transaction, except those of this move's earlier attempts.
@@ -90,6 +90,20 @@ record! {
         /// Whether the leader must refuse unless it knows all those transactions. That is so
         /// without a `GoAway`, when an unanswered write may have been executed.
         is_strict: bool,
+    }
+}
+
+record! {
+    /// What follows [`OP`] at the end of a proxy's connect request, where other servers ignore it.
+    #[derive(Copy)]
+    Trailer {
+        /// What the leader checks.
+        condition: Condition,
+        /// Replaces the request's zxid. With a strict condition that is [`i64::MAX`], so that a
+        /// server that ignores the condition refuses the session.
+        last_zxid_seen: i64,
+        /// Whether the server will need the changes after [`Condition::after`].
+        has_watches: bool,
     }
 }
 
@@ -105,13 +119,15 @@ record! {
     }
 }
 
-impl Condition {
+impl Trailer {
     /// Reads the bytes that follow a connect request.
     #[must_use]
-    pub fn of_trailer(bytes: &[u8]) -> Option<Self> {
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
         Self::decode(&mut Reader::new(bytes.strip_prefix(&OP.to_be_bytes())?)).ok()
     }
+}
 
+impl Condition {
     /// Returns the xid of the transaction that records the move.
     #[must_use]
     pub fn xid(self) -> i32 {
@@ -156,6 +172,8 @@ numbers! {
         Progress = 6,
         /// [`Message::Closing`].
         Closing = 7,
+        /// [`Message::Alive`].
+        Alive = 8,
     }
 }
 
@@ -178,6 +196,8 @@ pub enum Message<'a> {
     Progress(Progress),
     /// The server closes the connection on purpose, so the proxy must not move its session.
     Closing,
+    /// The server is running, and says so again within this many milliseconds.
+    Alive(i64),
 }
 
 impl Encode for Message<'_> {
@@ -210,6 +230,10 @@ impl Encode for Message<'_> {
                 progress.encode(out);
             }
             Self::Closing => MessageType::Closing.encode(out),
+            Self::Alive(interval_ms) => {
+                MessageType::Alive.encode(out);
+                interval_ms.encode(out);
+            }
         }
     }
 }
@@ -227,6 +251,7 @@ impl<'a> Decode<'a> for Message<'a> {
             }
             MessageType::Progress => Self::Progress(Decode::decode(reader)?),
             MessageType::Closing => Self::Closing,
+            MessageType::Alive => Self::Alive(Decode::decode(reader)?),
         })
     }
 }

@@ -5,7 +5,7 @@
 //! recognized by the payload's length: a create without `parent_cversion`, and a closeSession
 //! without a body.
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 
 use crate::codec::{Decode, DecodeError, Encode, Expected, Reader};
 use crate::data::Acl;
@@ -30,6 +30,27 @@ record! {
 impl TxnHeader {
     /// The encoded size in bytes.
     pub const SIZE: usize = 32;
+
+    /// Like [`Decode::decode`], with a third of the instructions. A server reads the header of each
+    /// write several times.
+    #[inline(always)]
+    pub fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if let Some(bytes) = reader.rest().first_chunk::<{ Self::SIZE }>() {
+            let mut bytes = &bytes[..];
+            let (client_id, cxid) = (bytes.get_i64(), bytes.get_i32());
+            let (zxid, time_ms) = (bytes.get_i64(), bytes.get_i64());
+            if let Some(op) = OpCode::from_code(bytes.get_i32()) {
+                return reader.take(Self::SIZE).map(|_| Self {
+                    client_id,
+                    cxid,
+                    zxid,
+                    time_ms,
+                    op,
+                });
+            }
+        }
+        Self::decode(reader)
+    }
 
     /// Whether the leader has closed a session on its own initiative. A client's request has an
     /// xid.
@@ -318,7 +339,7 @@ pub fn op_of(payload: &[u8]) -> Option<OpCode> {
 /// Decodes a complete log payload, in any format that Apache ZooKeeper has written since 3.3.
 pub fn decode_log_payload(bytes: &[u8]) -> Result<LogPayload<'_>, DecodeError> {
     let mut reader = Reader::new(bytes);
-    let header = TxnHeader::decode(&mut reader)?;
+    let header = TxnHeader::read(&mut reader)?;
     let (txn, digest) = match header.op {
         OpCode::CloseSession if is_bodiless(reader.rest()) => {
             (Txn::CloseSession { paths: None }, decode_digest(&mut reader)?)

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::mem::MaybeUninit;
+use std::mem::{MaybeUninit, replace};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -39,6 +39,8 @@ struct Connection {
     /// The port on which the proxy listens.
     own_port: u16,
     server: Server,
+    /// The address and the connection of a silent server, during [`Action::SetAside`].
+    silent: Option<(String, Socket)>,
     /// The server that was dialed last.
     address: String,
     /// The servers that the current search has tried.
@@ -57,6 +59,7 @@ pub(crate) async fn serve(proxy: Arc<Proxy>, number: u64, client: TcpStream) {
         own_port: client.local_addr().map_or(0, |it| it.port()),
         client: Socket(Box::new(client)),
         server: Server::None,
+        silent: None,
         address: String::new(),
         tried: Vec::new(),
         timer: Box::pin(sleep(Duration::ZERO)),
@@ -89,6 +92,7 @@ impl Connection {
             let has_progressed = self.write(context, now_ms)
                 || self.read_client(context, now_ms, buffer)
                 || self.read_server(context, now_ms, buffer)
+                || self.read_silent_server(context, now_ms, buffer)
                 || self.check_timer(context, now_ms);
             if !has_progressed {
                 return Poll::Pending;
@@ -112,7 +116,19 @@ impl Connection {
                     self.server = Server::None;
                     self.proxy.avoid(&self.address, avoid_ms);
                 }
+                Action::SetAside { avoid_ms } => {
+                    if let Server::Connected(socket) = replace(&mut self.server, Server::None) {
+                        self.silent = Some((self.address.clone(), socket));
+                    }
+                    self.proxy.avoid(&self.address, avoid_ms);
+                }
+                Action::Return => {
+                    let (address, socket) = self.silent.take().expect("a server was set aside");
+                    (self.address, self.server) = (address, Server::Connected(socket));
+                    self.tried = vec![self.address.clone()];
+                }
                 Action::Moved { took_ms, is_after_crash } => {
+                    self.silent = None;
                     let session = self.relay.session_id();
                     self.proxy.stats.lock().on_moved(
                         session,
@@ -132,7 +148,9 @@ impl Connection {
             self.tried = Vec::from_iter(self.tried.pop());
         }
         let (upstream, dialer) = (self.proxy.upstream(), self.proxy.dialer.clone());
-        let address = self.proxy.choose(&upstream, &mut self.tried, is_first);
+        let silent = self.silent.as_ref().filter(|_| self.relay.wants_silent_server_input());
+        let silent = silent.map(|(address, _)| address);
+        let address = self.proxy.choose(&upstream, &mut self.tried, is_first, silent);
         self.address.clone_from(&address);
         self.server = Server::Dialing(Box::pin(async move {
             let mut random = [0; 16];
@@ -207,6 +225,21 @@ impl Connection {
                 self.server = Server::None;
                 self.relay.on_server_closed(now_ms, &error.to_string());
             }
+            Poll::Pending => return false,
+        }
+        true
+    }
+
+    fn read_silent_server(
+        &mut self,
+        context: &mut Context<'_>,
+        now_ms: u64,
+        buffer: &mut ReadBuf<'_>,
+    ) -> bool {
+        let silent = self.silent.as_mut().filter(|_| self.relay.wants_silent_server_input());
+        match silent.map_or(Poll::Pending, |(_, socket)| socket.poll_read(context, buffer)) {
+            Poll::Ready(Ok(())) => self.relay.on_silent_server_input(now_ms, buffer.filled()),
+            Poll::Ready(Err(_)) => self.relay.on_silent_server_closed(),
             Poll::Pending => return false,
         }
         true

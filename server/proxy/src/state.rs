@@ -82,10 +82,15 @@ impl Proxy {
         upstream: &Upstream,
         tried: &mut Vec<String>,
         is_first: bool,
+        silent: Option<&String>,
     ) -> String {
-        let choose = if is_first { Servers::choose } else { Servers::choose_again };
-        choose(&mut self.servers.lock(), self.now_ms(), &upstream.servers, tried)
-            .unwrap_or_default()
+        let mut addresses = upstream.servers.clone();
+        // A single address may lead to several servers.
+        addresses.retain(|it| Some(it) != silent || upstream.servers.len() == 1);
+        // A learned address may be another name of the silent server.
+        let is_given = is_first || silent.is_some();
+        let choose = if is_given { Servers::choose } else { Servers::choose_again };
+        choose(&mut self.servers.lock(), self.now_ms(), &addresses, tried).unwrap_or_default()
     }
 
     /// Records the members that `server` has reported. A loopback address means something only on

@@ -166,9 +166,6 @@ impl Handshake {
             (Step::SaslChallenge | Step::SaslProof, ..) => Err(Reason::LoginRefused
                 .because("the server has no SASL, or does not accept the proxy's password")),
             (Step::Logins(left @ 1..), ..) => Ok(Step::Logins(left - 1)),
-            (Step::Logins(0), ..) if session.is_recovering() && !session.has_conditions => {
-                Err(unsupported())
-            }
             (Step::Logins(0), _, Some(moves::REQUEST)) if session.is_moving() => {
                 self.output.extend_from_slice(&session.handover);
                 Ok(Step::Restored)

@@ -41,11 +41,19 @@ pub enum Action {
         /// How long all connections should prefer other servers.
         avoid_ms: u64,
     },
-    /// Report that the session has moved to the server that was dialed last.
+    /// Keep the connection to a silent server open, while the relay dials the other servers.
+    SetAside {
+        /// How long all connections should prefer other servers.
+        avoid_ms: u64,
+    },
+    /// Drop any other server connection, and use the one that was set aside again.
+    Return,
+    /// Report that the session has moved to the server that was dialed last. Drop a connection
+    /// that was set aside.
     Moved {
         /// How long the client's requests waited.
         took_ms: u64,
-        /// Whether the previous server's connection ended without a `GoAway`.
+        /// Whether the previous server has sent no `GoAway`.
         is_after_crash: bool,
     },
     /// Write the remaining output, and close both connections. No action follows.

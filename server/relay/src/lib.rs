@@ -8,13 +8,13 @@
 //! Accepting → Waiting → Dialing → Handshaking → Relaying → Closed
 //!                ↑         │           │            │
 //!                ├─────────┴───────────┘ failed     │
-//!                └──────────────────────────────────┘ GoAway, or a crash
+//!                └──────────────────────────────────┘ GoAway, a crash, or silence
 //! ```
 //!
 //! After a server's `GoAway` ([`jute::moves`]), the relay resumes the session on another server and
-//! sends the unanswered requests again. It also does so after a crash, if the server's last report
-//! describes all that the client has got, and the leader confirms that none of those requests was
-//! executed. Otherwise it closes the client's connection.
+//! sends the unanswered requests again. It also does so when the server crashes or goes silent, if
+//! its last report describes all that the client has got, and the leader confirms that none of
+//! those requests was executed. Otherwise a crash closes the client's connection.
 
 mod io;
 mod members;

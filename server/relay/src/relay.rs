@@ -1,5 +1,7 @@
 //! The state machine of one client connection.
 
+mod silence;
+
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
@@ -9,8 +11,9 @@ use jute::{Decode as _, OpCode, frame};
 use crate::handshake::{Handshake, Support, unsupported};
 use crate::io::{Action, Close, Credentials, Reason, Settings};
 use crate::members::{TRACKER_REQUEST, hide_client_addresses};
+use crate::reports::Reports;
 use crate::requests::{Found, Requests};
-use crate::search::Search;
+use crate::search::{Search, move_ms};
 use crate::session::Session;
 use crate::wire::{PREFIX_BYTES, Reply};
 
@@ -49,6 +52,18 @@ enum State {
     Closed,
 }
 
+/// What the relay needs to continue with a connection that it has set aside.
+#[derive(Debug)]
+struct SilentServer {
+    reports: Reports,
+    /// The bytes from the server that are not processed yet.
+    input: BytesMut,
+    has_answered: bool,
+    /// The bytes of the unanswered requests that the server has got.
+    written_bytes: usize,
+    active_ms: u64,
+}
+
 /// One client connection, and the server connections that serve it in turn.
 ///
 /// After each `on_` call, the caller executes [`next_action`](Self::next_action) until it returns
@@ -59,6 +74,8 @@ pub struct Relay {
     state: State,
     session: Session,
     search: Search,
+    /// The session's server, while it is silent and no other one has granted the session.
+    silent: Option<Box<SilentServer>>,
     requests: Requests,
     /// The server's bytes that are not processed yet.
     from_server: BytesMut,
@@ -73,6 +90,10 @@ pub struct Relay {
     is_repeating: bool,
     /// When bytes last moved from or to the client.
     client_active_ms: u64,
+    /// When bytes last arrived from the client.
+    client_input_ms: u64,
+    /// When they last did so after its ping was overdue.
+    client_returned_ms: u64,
     /// When bytes last arrived from the server.
     server_active_ms: u64,
     actions: VecDeque<Action>,
@@ -88,6 +109,7 @@ impl Relay {
             state: State::Accepting(BytesMut::new()),
             session: Session::default(),
             search: Search::default(),
+            silent: None,
             requests: Requests::default(),
             from_server: BytesMut::new(),
             passing_bytes: 0,
@@ -95,6 +117,8 @@ impl Relay {
             expects_close: false,
             is_repeating: false,
             client_active_ms: now_ms,
+            client_input_ms: now_ms,
+            client_returned_ms: now_ms,
             server_active_ms: now_ms,
             actions: VecDeque::new(),
         }
@@ -164,9 +188,13 @@ impl Relay {
             State::Waiting { until_ms }
             | State::Dialing { until_ms }
             | State::Handshaking { until_ms, .. } => self.search.deadline_ms.min(*until_ms),
-            // The client and the server time out first. This frees a connection if both are gone.
-            State::Relaying(_) => self.client_active_ms + 2 * self.session_timeout_ms(),
+            State::Relaying(_) => self.idle_at_ms().min(self.silent_at_ms().unwrap_or(u64::MAX)),
         }
+    }
+
+    /// The client and the server time out first. This frees a connection if both are gone.
+    fn idle_at_ms(&self) -> u64 {
+        self.client_active_ms + 2 * self.session_timeout_ms()
     }
 
     pub(crate) fn session_timeout_ms(&self) -> u64 {
@@ -192,6 +220,7 @@ impl Relay {
 
     /// Handles the end of the client's connection.
     pub fn on_client_closed(&mut self, now_ms: u64) {
+        self.return_to_silent_server(now_ms);
         // A client gives up on a silent server before the proxy does, and is about to come back.
         // A live server answers a ping in each third of the timeout.
         if matches!(self.state, State::Relaying(_))
@@ -276,8 +305,14 @@ impl Relay {
     pub fn on_timer(&mut self, now_ms: u64) {
         match self.state {
             _ if now_ms < self.wake_at_ms() => {}
+            State::Relaying(_) if now_ms < self.idle_at_ms() => self.set_server_aside(now_ms),
+            _ if now_ms >= self.search.deadline_ms && self.silent.is_some() => {
+                self.return_to_silent_server(now_ms);
+            }
             State::Waiting { .. } => self.dial(now_ms),
             State::Dialing { .. } | State::Handshaking { .. } => {
+                self.search.has_abandoned_attempt |=
+                    matches!(self.state, State::Handshaking { .. });
                 self.search.on_timeout();
                 let failure = Reason::NoServer.because("the server did not answer in time");
                 self.on_failure(now_ms, failure, AVOID_SILENT_MS);
@@ -294,7 +329,10 @@ impl Relay {
             State::Closed => return Ok(()),
             State::Accepting(input) => input,
             _ => {
-                self.client_active_ms = now_ms;
+                if now_ms >= self.ping_overdue_at_ms() {
+                    self.client_returned_ms = now_ms;
+                }
+                (self.client_active_ms, self.client_input_ms) = (now_ms, now_ms);
                 let limit = self.settings.request_bytes_max;
                 return self.requests.push(bytes, self.session.xids, limit);
             }
@@ -324,9 +362,12 @@ impl Relay {
     fn receive_replies(&mut self, now_ms: u64) -> Result<(), Close> {
         let Self { state, session, from_server, to_client, .. } = self;
         if let State::Handshaking { handshake, .. } = state {
-            let Some(support) = handshake.receive(session, from_server, to_client)? else {
-                return Ok(());
-            };
+            let received = handshake.receive(session, from_server, to_client);
+            // The grant has ended the silent server's connection.
+            if handshake.has_session() && self.silent.take().is_some() {
+                self.search.deadline_ms = now_ms + move_ms(session);
+            }
+            let Some(support) = received? else { return Ok(()) };
             if session.is_moving() {
                 let took_ms = now_ms - self.search.started_ms;
                 self.actions
@@ -385,14 +426,11 @@ impl Relay {
             message if self.session.on_report(&message) => Ok(()),
             Message::Watches(_) => self.session.keep(body),
             Message::GoAway(go_away) => {
-                self.session.keep(body)?;
                 // The tree can be ahead of what the shard knows about the session.
                 let after = self.session.reports.progress.map_or(go_away.zxid, |it| it.answered);
-                self.start_move(
-                    now_ms,
-                    go_away.zxid,
-                    Condition { after, attempt: 0, is_strict: false },
-                )
+                self.session
+                    .start_move(go_away, Condition { after, attempt: 0, is_strict: false })?;
+                self.leave_server(now_ms)
             }
             Message::Refused(obstacle) => Err(obstacle.into()),
             _ => Err(Reason::Malformed.because("the server confirmed a move twice")),
@@ -402,14 +440,13 @@ impl Relay {
     /// Starts a move after a server's connection has ended without a `GoAway`.
     fn recover(&mut self, now_ms: u64, progress: Progress) -> Result<(), Close> {
         self.is_repeating = !self.requests.is_empty();
-        self.session.keep_reports(progress.go_away)?;
-        let condition = Condition { after: progress.answered, attempt: 0, is_strict: true };
-        self.start_move(now_ms, progress.go_away.zxid, condition)
+        let reports = std::mem::take(&mut self.session.reports);
+        self.session.recover(&reports, progress)?;
+        self.leave_server(now_ms)
     }
 
-    fn start_move(&mut self, now_ms: u64, zxid: i64, condition: Condition) -> Result<(), Close> {
+    fn leave_server(&mut self, now_ms: u64) -> Result<(), Close> {
         self.requests.rewind()?;
-        self.session.start_move(zxid, condition)?;
         self.hang_up(AVOID_CLOSED_MS);
         self.start_search(now_ms);
         Ok(())
@@ -427,6 +464,7 @@ impl Relay {
         };
         match retry {
             Ok(until_ms) => self.state = State::Waiting { until_ms },
+            Err(_) if self.silent.is_some() => self.return_to_silent_server(now_ms),
             Err(Close { why, .. }) if self.session.is_recovering() => {
                 self.close(Reason::ServerLost.because(format!("the server was lost, and {why}")));
             }
@@ -440,6 +478,7 @@ impl Relay {
     }
 
     fn close(&mut self, close: Close) {
+        self.silent = None;
         match std::mem::replace(&mut self.state, State::Closed) {
             State::Closed => return,
             // The server still gets the last requests, such as `closeSession`.

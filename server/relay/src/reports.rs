@@ -1,4 +1,4 @@
-//! The proxy's copy of what a server would say in its last messages, in case it crashes.
+//! The proxy's copy of what a server would say in its last messages, in case it is lost.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,8 @@ pub(crate) struct Reports {
     bytes: usize,
     /// The last progress, unless anything has happened since.
     pub(crate) progress: Option<Progress>,
+    /// The time within which the server has promised its next message.
+    pub(crate) alive_ms: Option<u64>,
 }
 
 impl Reports {

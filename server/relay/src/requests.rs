@@ -121,13 +121,12 @@ impl Requests {
         }
     }
 
-    /// Makes all requests unwritten again, for the next server.
-    pub(crate) fn rewind(&mut self) -> Result<(), Close> {
+    /// Makes all requests unwritten again, for the next server. Returns how many bytes were sent.
+    pub(crate) fn rewind(&mut self) -> Result<usize, Close> {
         if self.entries.iter().any(|entry| entry.is_answered) {
             return Err(Reason::ServerLost.because("the server skipped a request before it left"));
         }
-        self.written = 0;
-        Ok(())
+        Ok(std::mem::take(&mut self.written))
     }
 }
 

@@ -29,6 +29,11 @@ const SILENT_CLOSE: &str = "A server closed the connection without a response, s
     leader, is behind, is stopping, or has reached maxClientCnxns. That limit counts all clients \
     of this proxy together";
 
+/// Returns the time that a move may take.
+pub(crate) fn move_ms(session: &Session) -> u64 {
+    (u64::try_from(session.timeout_ms).unwrap_or(0) / MOVE_DIVISOR).min(MOVE_MS_MAX)
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Search {
     pub(crate) started_ms: u64,
@@ -39,14 +44,15 @@ pub(crate) struct Search {
     pub(crate) handshake_ms: u64,
     /// Whether a server has accepted a connection, and closed it before its connect response.
     pub(crate) has_silent_close: bool,
+    /// Whether a server may still pass on a connect request that the relay has given up.
+    pub(crate) has_abandoned_attempt: bool,
     pause_ms: u64,
     refusals: u32,
 }
 
 impl Search {
     pub(crate) fn new(now_ms: u64, session: &Session, connect_timeout_ms: u64) -> Self {
-        let third_ms = u64::try_from(session.timeout_ms).unwrap_or(0) / MOVE_DIVISOR;
-        let move_ms = third_ms.min(MOVE_MS_MAX);
+        let move_ms = move_ms(session);
         // An existing session must get a second attempt in time. A new one waits longer, because
         // each attempt may leave an unused session on an ensemble that is already slow.
         let handshake_ms = match session.id {
@@ -60,9 +66,8 @@ impl Search {
             deadline_ms: now_ms + if session.is_moving() { move_ms } else { connect_timeout_ms },
             dial_ms: DIAL_MS,
             handshake_ms: handshake_ms.max(HANDSHAKE_MS_MIN),
-            has_silent_close: false,
             pause_ms: PAUSE_MS_MIN,
-            refusals: 0,
+            ..Self::default()
         }
     }
 

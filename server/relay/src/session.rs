@@ -2,7 +2,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use jute::keeper::XID_64_VERSION;
-use jute::moves::{Condition, GoAway, Message};
+use jute::moves::{Condition, GoAway, Message, Progress, Trailer};
 use jute::request::{ConnectRequest, xid};
 use jute::response::ConnectResponse;
 use jute::{Decode as _, Encode as _, OpCode, Reader, Trailing, frame, moves};
@@ -51,10 +51,10 @@ pub(crate) struct Session {
     /// The addresses that a server has reported, until the caller takes them.
     pub(crate) members: Option<Vec<String>>,
     pub(crate) reports: Reports,
-    /// The zxid that the next server must have reached.
+    /// The zxid that the client had seen when it connected.
     seen_zxid: i64,
-    /// The condition of the next attempt.
-    condition: Option<Condition>,
+    /// What the move's next attempt adds to its connect request.
+    trailer: Option<Trailer>,
 }
 
 impl Session {
@@ -122,6 +122,7 @@ impl Session {
             Message::WatchChanged(watch, is_set) => self.reports.on_watch_changed(watch, *is_set),
             Message::Progress(progress) => self.reports.progress = Some(*progress),
             Message::Closing => self.reports.progress = None,
+            Message::Alive(interval_ms) => self.reports.alive_ms = u64::try_from(*interval_ms).ok(),
             _ => return false,
         }
         true
@@ -143,42 +144,49 @@ impl Session {
 
     /// Whether the session is moving without a `GoAway`.
     pub(crate) fn is_recovering(&self) -> bool {
-        self.condition.is_some_and(|it| it.is_strict)
+        self.trailer.is_some_and(|it| it.condition.is_strict)
     }
 
     pub(crate) fn end_move(&mut self) {
-        (self.handover, self.condition) = (BytesMut::new(), None);
+        (self.handover, self.trailer) = (BytesMut::new(), None);
     }
 
-    /// Keeps the messages that a lost server would have sent after `go_away`'s events.
-    pub(crate) fn keep_reports(&mut self, go_away: GoAway) -> Result<(), Close> {
-        let reports = std::mem::take(&mut self.reports);
-        let watches = reports.watches().ok_or(moves::Obstacle::TooManyWatches)?;
+    /// Prepares to resume the session without a `GoAway`, with the messages that its server would
+    /// have sent at `progress`.
+    pub(crate) fn recover(&mut self, reports: &Reports, progress: Progress) -> Result<(), Close> {
         // A server takes a single watch of any size, whatever its limit for a message.
-        let mut messages =
-            watches.map(|it| Message::Watches(vec![it])).chain([Message::GoAway(go_away)]);
-        messages.try_for_each(|message| self.keep(&message.to_bytes()))
+        for watch in reports.watches().ok_or(moves::Obstacle::TooManyWatches)? {
+            self.keep(&Message::Watches(vec![watch]).to_bytes())?;
+        }
+        let condition = Condition { after: progress.answered, attempt: 0, is_strict: true };
+        self.start_move(progress.go_away, condition)
     }
 
-    /// Prepares to resume the session on a server that has a leader and has reached `zxid`.
-    pub(crate) fn start_move(&mut self, zxid: i64, condition: Condition) -> Result<(), Close> {
+    /// Prepares to resume the session with the watches that it has kept.
+    pub(crate) fn start_move(
+        &mut self,
+        go_away: GoAway,
+        condition: Condition,
+    ) -> Result<(), Close> {
         if self.has_unrepeatable_login {
             return Err(Reason::ClientLogin.because(
                 "the proxy cannot repeat a client's SASL exchange; turn off SASL in the client, \
                  and give the login to the proxy with --binding or --user",
             ));
         }
-        (self.seen_zxid, self.condition) = (self.seen_zxid.max(zxid), Some(condition));
-        Ok(())
+        let last_zxid_seen = self.seen_zxid.max(go_away.zxid);
+        self.trailer = Some(Trailer { condition, last_zxid_seen, has_watches: self.is_moving() });
+        self.keep(&Message::GoAway(go_away).to_bytes())
     }
 
     /// Writes the connect request of the move's next attempt to `opening`.
     pub(crate) fn start_attempt(&mut self) {
         self.reports = Reports::default();
-        let Some(condition) = &mut self.condition else { return };
+        let Some(trailer) = &mut self.trailer else { return };
+        let is_strict = trailer.condition.is_strict;
         let request = ConnectRequest {
             protocol_version: if self.xids == Xids::Long { XID_64_VERSION } else { 0 },
-            last_zxid_seen: self.seen_zxid,
+            last_zxid_seen: if is_strict { i64::MAX } else { trailer.last_zxid_seen },
             timeout_ms: self.timeout_ms,
             session_id: self.id,
             password: Some(&self.password),
@@ -187,12 +195,12 @@ impl Session {
         let mut opening = BytesMut::new();
         frame::write(&mut opening, |out| {
             request.encode(out);
-            if self.has_conditions || condition.is_strict {
+            if self.has_conditions || is_strict {
                 moves::OP.encode(out);
-                condition.encode(out);
+                trailer.encode(out);
             }
         });
-        condition.attempt += 1;
+        trailer.condition.attempt += 1;
         if self.xids == Xids::Long {
             opening.put_u8(0);
             opening[FLAG_AT..].rotate_right(1);

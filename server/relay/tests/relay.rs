@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use jute::data::Stat;
-use jute::moves::{self, Condition, GoAway, Message, Obstacle, Progress, Watch, WatchType};
+use jute::moves::{
+    self, Condition, GoAway, Message, Obstacle, Progress, Trailer, Watch, WatchType,
+};
 use jute::request::{AuthPacket, ConnectRequest, ReadRequest, SaslToken, xid};
 use jute::response::{ConnectResponse, GetDataResponse, ReplyHeader};
 use jute::{Decode as _, Encode, OpCode, Reader, Trailing};
@@ -71,7 +73,7 @@ fn supported() -> Vec<u8> {
 fn condition_of(opening: &[u8]) -> Option<Condition> {
     let reader = &mut Reader::new(&opening[4..]);
     ConnectRequest::decode(reader).unwrap();
-    Condition::of_trailer(reader.rest())
+    Trailer::parse(reader.rest()).map(|it| it.condition)
 }
 
 struct Fixture {
@@ -92,6 +94,17 @@ impl Fixture {
         assert_eq!(it.server(&granted(TIMEOUT_MS)), b"");
         assert_eq!(it.sent(), questions());
         assert_eq!(it.server(answer), granted(TIMEOUT_MS));
+        it
+    }
+
+    /// Returns a relay that has set its server aside, with `write(1)` unanswered.
+    fn with_silent_server() -> Self {
+        let mut it = Self::connected();
+        it.server(&[message(&Message::Alive(500)), message(&PROGRESS)].concat());
+        it.client(&write(1));
+        it.wait();
+        assert!(matches!(it.relay.next_action(), Some(Action::SetAside { .. })));
+        assert_eq!(it.now_ms, 1_200);
         it
     }
 
@@ -143,8 +156,15 @@ impl Fixture {
     /// Plays a new server until it has the old one's messages, and returns those.
     fn resume(&mut self) -> Vec<u8> {
         let opening = self.connect();
-        let asked = ConnectRequest::decode(&mut Reader::new(&opening[4..])).unwrap();
-        assert_eq!((asked.session_id, asked.last_zxid_seen, asked.timeout_ms), (5, 77, TIMEOUT_MS));
+        let reader = &mut Reader::new(&opening[4..]);
+        let asked = ConnectRequest::decode(reader).unwrap();
+        let trailer = Trailer::parse(reader.rest()).unwrap();
+        assert_eq!(
+            (asked.session_id, trailer.last_zxid_seen, asked.timeout_ms),
+            (5, 77, TIMEOUT_MS)
+        );
+        // A server that ignores the trailer must refuse a strict move.
+        assert_eq!(asked.last_zxid_seen, if trailer.condition.is_strict { i64::MAX } else { 77 });
         assert_eq!(self.server(&granted(TIMEOUT_MS)), b"");
         self.sent();
         assert_eq!(self.server(&supported()), b"");
@@ -218,19 +238,80 @@ fn crash_closes_the_client_if_anything_has_followed_the_last_progress() {
 }
 
 #[test]
-fn crash_sends_no_request_to_a_server_that_has_not_checked_the_condition() {
+fn crash_sends_no_request_if_the_leader_refuses_the_condition() {
     let mut it = Fixture::connected();
     it.server(&message(&PROGRESS));
     it.client(&write(1));
     it.relay.on_server_closed(0, "reset");
     let condition = |attempt| Some(Condition { after: 70, attempt, is_strict: true });
     assert_eq!(condition_of(&it.connect()), condition(0));
-    it.server(&[granted(TIMEOUT_MS), answers(&[moves::REQUEST])].concat());
-    assert_eq!(it.sent(), b"");
+    it.relay.on_server_closed(0, "closed");
     it.wait();
     assert_eq!(condition_of(&it.connect()), condition(1));
     it.server(&granted(moves::OUTDATED_TIMEOUT_MS));
     assert_eq!((it.closed(), it.sent()), (Some(Reason::ServerLost), vec![]));
+}
+
+#[test]
+fn silent_server_loses_the_session_to_one_that_grants_it() {
+    let mut it = Fixture::with_silent_server();
+    assert_eq!(it.resume(), request(moves::XID, moves::OP, &GO_AWAY));
+    assert!(!it.relay.wants_silent_server_input());
+    it.server(&message(&Message::Restored));
+    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0, is_after_crash: true }));
+    assert_eq!(it.sent(), write(1));
+}
+
+#[test]
+fn silent_server_keeps_the_session_unless_another_one_grants_it() {
+    let response = reply(1, 78, b"ok");
+    for end in ["refused", "expired", "answer while dialing", "answer in a handshake"] {
+        let mut it = Fixture::with_silent_server();
+        assert_eq!(it.client(&write(2)), b"");
+        if end != "answer while dialing" {
+            it.connect();
+        }
+        match end {
+            "refused" => drop(it.server(&granted(moves::OUTDATED_TIMEOUT_MS))),
+            "expired" => drop(it.server(&granted(0))),
+            _ => it.relay.on_silent_server_input(it.now_ms, &response[..3]),
+        }
+        while it.relay.wake_at_ms() <= 2_200 {
+            assert_eq!(end, "answer in a handshake");
+            it.wait();
+        }
+        assert_eq!(it.last_action(), Some(Action::Return), "{end}");
+        assert_eq!(it.sent(), write(2));
+        let rest = &response[if end.starts_with("answer") { 3 } else { 0 }..];
+        assert_eq!(it.server(rest), response);
+    }
+}
+
+#[test]
+fn silence_that_follows_an_overdue_ping_does_not_renew_the_session() {
+    let mut it = Fixture::connected();
+    it.now_ms = 2_900;
+    it.server(&[message(&Message::Alive(500)), message(&PROGRESS)].concat());
+    it.relay.on_timer(8_000);
+    assert_eq!(it.last_action(), None);
+    it.now_ms = 8_000;
+    it.client(&write(1));
+    assert_eq!(it.relay.wake_at_ms(), 9_200);
+}
+
+#[test]
+fn silence_has_no_effect_on_a_session_that_cannot_move() {
+    let (login, half) = (request(1, OpCode::Sasl.code(), &0), &reply(2, 78, b"data")[..21]);
+    let reports = [message(&Message::Alive(500)), message(&PROGRESS)].concat();
+    let draining = message(&Message::Watches(Vec::new()));
+    for from_server in [[&reply(1, 0, b"")[..], &reports], [&reports, half], [&reports, &draining]]
+    {
+        let mut it = Fixture::connected();
+        it.client(&[login.clone(), write(2)].concat());
+        it.server(&from_server.concat());
+        it.relay.on_timer(5_000);
+        assert_eq!((it.last_action(), it.relay.wake_at_ms()), (None, 18_000));
+    }
 }
 
 #[test]

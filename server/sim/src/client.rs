@@ -14,7 +14,7 @@ use jute::request::{AuthPacket, ConnectRequest, RequestHeader, SetWatches, SetWa
 use jute::{OpCode, OpKind, Trailing};
 use testkit::Random;
 
-pub(crate) use self::proxy::Proxy;
+pub(crate) use self::proxy::{Proxy, SilentLink};
 use crate::feature::Feature;
 use crate::model::{Identity, WriteRequest};
 use crate::profile::MS;

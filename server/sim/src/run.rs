@@ -52,6 +52,10 @@ pub struct Summary {
     pub moves: u64,
     /// The number of those whose server had sent no `GoAway`.
     pub moves_after_crashes: u64,
+    /// The number of those whose server was only silent.
+    pub moves_from_silence: u64,
+    /// The number of times that a proxy returned to a silent server.
+    pub returns: u64,
     /// The number of injected faults.
     pub faults: u64,
     /// The number of starts that failed because of the disk's content.
@@ -107,6 +111,8 @@ fn summary(world: &World, recovery_us: Time) -> Summary {
         responses: world.responses,
         moves: proxies().map(|it| it.moves).sum(),
         moves_after_crashes: proxies().map(|it| it.moves_after_crashes).sum(),
+        moves_from_silence: proxies().map(|it| it.moves_from_silence).sum(),
+        returns: proxies().map(|it| it.returns).sum(),
         faults: world.faults,
         refused_starts: world.refused_starts,
         undetectable_losses: world.undetectable_losses,

@@ -517,7 +517,9 @@ fn new_host(
         sync_limit_ticks: profile.sync_limit_ticks,
         finalize_wait_ms: profile.finalize_wait_ms,
         failure_timeout_ms: profile.failure_timeout_ms,
-        capabilities: zab::Capabilities::LEASES.union(zab::Capabilities::LEASE_UPDATES),
+        capabilities: zab::Capabilities::LEASES
+            .union(zab::Capabilities::LEASE_UPDATES)
+            .union(zab::Capabilities::CONDITIONS),
         history_bytes_max: profile.history_bytes_max,
         epoch_length_max: profile.epoch_length_max,
     };

@@ -313,14 +313,17 @@ impl Config {
             sync_limit_ticks: self.ensemble.sync_limit_ticks,
             finalize_wait_ms: self.process.finalize_wait_ms,
             failure_timeout_ms: self.process.failure_timeout_ms,
-            capabilities: zab::Capabilities::LEASES.union(zab::Capabilities::LEASE_UPDATES).union(
-                // A standby has stricter checks of its own.
-                if self.follows_source() {
-                    zab::Capabilities::NONE
-                } else {
-                    zab::Capabilities::HISTORY_CHECK
-                },
-            ),
+            capabilities: zab::Capabilities::LEASES
+                .union(zab::Capabilities::LEASE_UPDATES)
+                .union(zab::Capabilities::CONDITIONS)
+                .union(
+                    // A standby has stricter checks of its own.
+                    if self.follows_source() {
+                        zab::Capabilities::NONE
+                    } else {
+                        zab::Capabilities::HISTORY_CHECK
+                    },
+                ),
             history_bytes_max: shell::history_bytes_max(
                 self.process.history_bytes_max,
                 self.process.link_queue_bytes_max,

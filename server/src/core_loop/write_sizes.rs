@@ -14,7 +14,7 @@ pub(super) fn tally(
     sizes: &mut NamespaceTallies,
 ) -> Result<TxnHeader, DecodeError> {
     let mut reader = Reader::new(payload);
-    let header = TxnHeader::decode(&mut reader)?;
+    let header = TxnHeader::read(&mut reader)?;
     match header.op {
         OpCode::Multi => tally_multi(&reader, sizes)?,
         OpCode::CloseSession if !is_bodiless(reader.rest()) => {

@@ -32,6 +32,9 @@ impl Capabilities {
     /// ids, and adds it to the learner's handshake.
     pub const SAME_ENSEMBLE: Self = Self(32);
 
+    /// The leader checks the condition under which a proxy resumes a session.
+    pub const CONDITIONS: Self = Self(64);
+
     /// Each capability with its name on the wire.
     const NAMED: &[(Self, &str)] = &[
         (Self::HEARTBEATS, "heartbeats"),
@@ -40,6 +43,7 @@ impl Capabilities {
         (Self::LEASE_UPDATES, "lease-updates"),
         (Self::HISTORY_CHECK, "history-check"),
         (Self::SAME_ENSEMBLE, "same-ensemble"),
+        (Self::CONDITIONS, "conditions"),
     ];
 
     /// Returns the set with these names. It ignores unknown names, which later releases may send.

@@ -4,6 +4,7 @@ use jute::OpCode;
 use jute::moves::Condition;
 use jute::password::session_password as derived_password;
 use subtle::ConstantTimeEq as _;
+use zab::Capabilities;
 
 use super::{Replica, Role, close_session_request, create_session_request};
 use crate::config::Mode;
@@ -52,8 +53,8 @@ impl Replica {
             return outputs.push(Output::Shard(self.resume_read_only(client, &connect)));
         }
         let condition = connect.condition;
-        if matches!(self.role, Role::Leader(_)) && !self.holds(session, condition) {
-            return outputs.push(Output::Shard(ShardOutput::Outdated { client }));
+        if let Some(refusal) = self.refuse_move(client, &connect) {
+            return outputs.push(Output::Shard(refusal));
         }
         if let Role::Leader(leader) = &mut self.role {
             // Change the owner first, so that the session's queued writes become small error
@@ -88,6 +89,30 @@ impl Replica {
                 let message = PeerMessage::Revalidate { session, timeout_ms, condition };
                 outputs.push(PeerTask::Send { link: learner.link, message }.into());
             }
+        }
+    }
+
+    /// Returns the response to a proxy's move that must not proceed here. The session's previous
+    /// connection may still be open, and a refusal leaves it working.
+    fn refuse_move(&self, client: Client, connect: &Connect) -> Option<ShardOutput> {
+        let Connect { session, timeout_ms, condition, .. } = *connect;
+        let is_strict = condition?.is_strict;
+        let changes_timeout = is_strict && self.config.session_timeout_ms(timeout_ms) != timeout_ms;
+        let (is_outdated, is_taken) = match &self.role {
+            Role::Looking => return None,
+            Role::Leader(_) => (!self.holds(session, condition), false),
+            Role::Learner(learner) => (
+                // An older leader would grant the request unchecked.
+                is_strict && !self.zab.leader_capabilities().contains(Capabilities::CONDITIONS),
+                // A learner gives the session to the new connection before the leader has decided.
+                // That would end the silent connection, or a later attempt that came first.
+                learner.writes.is_revalidating(session)
+                    || (is_strict && learner.writes.owns(session)),
+            ),
+        };
+        match is_outdated {
+            true => Some(ShardOutput::Outdated { client }),
+            false => (is_taken || changes_timeout).then_some(ShardOutput::Undecided { client }),
         }
     }
 

@@ -136,7 +136,7 @@ impl Replica {
     ) {
         let Role::Learner(learner) = &mut self.role else { return };
         let Some((client, connect)) = learner.take_revalidation(session) else { return };
-        // An older leader grants every request, and does not repeat its condition.
+        // Only a response that repeats a strict condition shows that it holds.
         let is_unproven = connect.condition.is_some_and(|it| it.is_strict && checked != Some(it));
         if is_unproven || (checked.is_some() && !valid) {
             if learner.writes.is_bound(client, session) {

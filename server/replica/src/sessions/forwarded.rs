@@ -168,6 +168,18 @@ impl ForwardedWrites {
         after < zxid && !std::mem::replace(&mut binding.has_moved, true)
     }
 
+    /// Whether this server has the session, as far as its transactions show.
+    #[must_use]
+    pub fn owns(&self, session: SessionId) -> bool {
+        self.bindings.get(&session).is_some_and(|it| !it.has_moved)
+    }
+
+    /// Whether the leader has yet to revalidate the session.
+    #[must_use]
+    pub fn is_revalidating(&self, session: SessionId) -> bool {
+        self.bindings.get(&session).is_some_and(|it| it.owned_after.is_none())
+    }
+
     /// Whether `session` is bound to `client`.
     #[must_use]
     pub fn is_bound(&self, client: Client, session: SessionId) -> bool {

@@ -38,7 +38,7 @@ impl RecentWrites {
     /// Records the next transaction of the log.
     pub(crate) fn push(&mut self, payload: &[u8]) {
         let reader = &mut Reader::new(payload);
-        let Ok(TxnHeader { client_id, cxid, zxid, op, .. }) = TxnHeader::decode(reader) else {
+        let Ok(TxnHeader { client_id, cxid, zxid, op, .. }) = TxnHeader::read(reader) else {
             return;
         };
         let is_moved =

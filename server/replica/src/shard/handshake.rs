@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use jute::keeper::XID_64_VERSION;
-use jute::moves::Condition;
+use jute::moves::Trailer;
 use jute::request::ConnectRequest;
 use jute::response::ConnectResponse;
 use jute::{Decode, Encode, OpCode, Reader, Trailing};
@@ -26,7 +26,9 @@ impl ShardState {
         frame: &Bytes,
     ) -> Result<(), ProtocolError> {
         let reader = &mut Reader::new(frame);
-        let request = ConnectRequest::decode(reader)?;
+        let mut request = ConnectRequest::decode(reader)?;
+        let trailer = Trailer::parse(reader.rest());
+        request.last_zxid_seen = trailer.map_or(request.last_zxid_seen, |it| it.last_zxid_seen);
         self.counters.handshakes += 1;
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;
@@ -48,6 +50,14 @@ impl ShardState {
                  must try another server"
             )));
         }
+        // A granted move would end the session's previous connection, and then fail.
+        if let Some(Trailer { condition, has_watches: true, .. }) = trailer
+            && condition.is_strict
+            && self.proxies.recent.after(condition.after).is_none()
+        {
+            self.close(connection);
+            return Ok(());
+        }
         let connect_format = match request.read_only {
             Trailing(Some(_)) => ConnectFormat::WithReadOnly,
             Trailing(None) => ConnectFormat::WithoutReadOnly,
@@ -58,7 +68,7 @@ impl ShardState {
             session,
             password: Bytes::copy_from_slice(request.password.unwrap_or_default()),
             has_seen_zxid: request.last_zxid_seen > 0,
-            condition: Condition::of_trailer(reader.rest()),
+            condition: trailer.map(|it| it.condition),
         };
         self.outbox.send(Input::Connect { client: self.client(connection), connect });
         Ok(())

@@ -40,6 +40,8 @@ pub(super) struct Reported {
     pub(super) members_zxid: Option<i64>,
     /// Whether the session could move after a crash, so that its watches and progress are reported.
     pub(super) is_movable: bool,
+    /// Whether the next flush says that the server is alive.
+    pub(super) is_alive_due: bool,
     /// The last progress, with the number of frames before it, unless a watch has changed since.
     pub(super) progress: Option<(Progress, u64)>,
 }

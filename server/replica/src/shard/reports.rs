@@ -10,6 +10,7 @@ use tree::{DataTree, JournalEntry, path};
 use super::Shard;
 use super::connection::{Connection, watcher};
 use super::core_view::HoldState;
+use super::limits::TIMER_CALLS_PER_TICK;
 use super::proxies::to_wire;
 use super::state::ShardState;
 
@@ -19,8 +20,11 @@ impl Shard {
         for id in Vec::from_iter(self.state.proxies.reported.keys().copied()) {
             if let Some(connection) = self.connections.get_mut(&id) {
                 self.state.report_members(tree, connection);
-                // The flush appends it. Output at this point would keep back a heartbeat.
-                if self.state.unreported_progress(connection).is_some() {
+                // The flush appends the rest. Output at this point would keep back a heartbeat.
+                if let Some(reported) = self.state.proxies.reported.get_mut(&id)
+                    && reported.is_movable
+                {
+                    reported.is_alive_due = true;
                     self.state.wake(connection);
                 }
             }
@@ -50,7 +54,11 @@ impl ShardState {
     /// Appends the changes to the connection's watches, and then its progress.
     #[inline]
     pub(super) fn report_progress(&mut self, connection: &mut Connection) {
-        if self.proxies.reported.contains_key(&connection.id) {
+        if let Some(reported) = self.proxies.reported.get_mut(&connection.id) {
+            if std::mem::take(&mut reported.is_alive_due) {
+                let interval_ms = self.limits.tick_ms / TIMER_CALLS_PER_TICK as u64;
+                self.write_message(connection, &Message::Alive(interval_ms.cast_signed()));
+            }
             self.write_watch_changes(connection);
             if let Some(progress) = self.unreported_progress(connection)
                 && let Some(reported) = self.proxies.reported.get_mut(&connection.id)

@@ -29,6 +29,11 @@ impl World {
     /// Closes the client connections of a process that has ended.
     pub(super) fn clients_of_stopped(&mut self, host: usize, end: StopKind) {
         for client in 0..self.clients.len() {
+            if let Some(silent) = self.clients[client].proxy.as_ref().and_then(|it| it.silent)
+                && silent.host == host
+            {
+                self.send_on_silent_link(client, silent.link, ClientEvent::Closed);
+            }
             let it = &self.clients[client];
             if it.host == host && it.state != State::Disconnected {
                 let attempt = it.link();
@@ -46,7 +51,7 @@ impl World {
 
     pub(super) fn send_to_client(&mut self, client: usize, attempt: u32, event: ClientEvent) {
         if self.clients[client].link() != attempt {
-            return;
+            return self.send_on_silent_link(client, attempt, event);
         }
         let at = self.after(self.profile.delay_us);
         let it = &mut self.clients[client];
@@ -61,6 +66,9 @@ impl World {
     pub(super) fn client_event(&mut self, client: usize, attempt: u32, event: ClientEvent) {
         if self.clients[client].proxy.as_ref().is_some_and(|proxy| proxy.link == attempt) {
             return self.proxy_event(client, &event);
+        }
+        if self.clients[client].proxy.as_ref().is_some_and(|proxy| proxy.is_silent_link(attempt)) {
+            return self.silent_link_event(client, &event);
         }
         if self.clients[client].attempt != attempt {
             return;

@@ -12,7 +12,7 @@ use replica::Input;
 
 use super::{Event, Phase, World};
 use crate::check::name;
-use crate::client::{ClientEvent, Proxy};
+use crate::client::{ClientEvent, Proxy, SilentLink};
 use crate::host::HostEvent;
 use crate::injected_bugs::InjectedBug;
 use crate::profile::MS;
@@ -57,8 +57,8 @@ impl World {
     /// Drops the state of a client's connection, without telling the server.
     pub(super) fn proxy_forgets(&mut self, client: usize) {
         if let Some(proxy) = &mut self.clients[client].proxy {
-            (proxy.relay, proxy.timer_at) = (None, 0);
-            proxy.link += 1;
+            (proxy.relay, proxy.silent) = (None, None);
+            proxy.next_link();
             proxy.tried.clear();
         }
     }
@@ -66,6 +66,9 @@ impl World {
     pub(super) fn proxy_receives(&mut self, client: usize, bytes: &[u8]) {
         if self.phase == Phase::Safety && self.random.one_in(16) {
             self.reset_server_connection(client);
+        }
+        if self.phase == Phase::Safety && self.random.one_in(16) {
+            self.stall_server_connection(client);
         }
         self.run_relay(client, |relay, now_ms| relay.on_client_input(now_ms, bytes));
         // The move starts while these requests are in flight.
@@ -84,6 +87,34 @@ impl World {
         it.to_server_at = it.to_server_at.max(delayed_until);
         let attempt = it.link();
         self.schedule(at, Event::Client { client, attempt, event: ClientEvent::Closed });
+    }
+
+    /// Delays what a server sends to the proxy, and in half of the cases also what it receives.
+    fn stall_server_connection(&mut self, client: usize) {
+        let (until, is_both) = (self.after((500 * MS, 1_500 * MS)), self.random.one_in(2));
+        let it = &mut self.clients[client];
+        it.from_server_at = it.from_server_at.max(until);
+        it.to_server_at = it.to_server_at.max(if is_both { until } else { 0 });
+    }
+
+    /// Sends to a proxy if it has set the connection `attempt` aside.
+    pub(super) fn send_on_silent_link(&mut self, client: usize, attempt: u32, event: ClientEvent) {
+        let at = self.now + self.profile.delay_us.1;
+        if let Some(Proxy { silent: Some(silent), .. }) = &mut self.clients[client].proxy
+            && silent.link == attempt
+        {
+            silent.from_server_at = silent.from_server_at.max(at);
+            let at = silent.from_server_at;
+            self.schedule(at, Event::Client { client, attempt, event });
+        }
+    }
+
+    pub(super) fn silent_link_event(&mut self, client: usize, event: &ClientEvent) {
+        self.run_relay(client, |relay, now_ms| match event {
+            ClientEvent::Bytes(bytes) => relay.on_silent_server_input(now_ms, bytes),
+            ClientEvent::Closed => relay.on_silent_server_closed(),
+            ClientEvent::Wake | ClientEvent::Watchdog => {}
+        });
     }
 
     /// Handles an event of a proxy's server connection, or its timer.
@@ -118,8 +149,12 @@ impl World {
                     self.proxy(client).servers.avoid(host, now / MS + avoid_ms);
                     self.proxy_hangs_up(client);
                 }
+                Action::SetAside { .. } => self.proxy_sets_aside(client),
+                Action::Return => self.proxy_returns(client),
                 Action::Moved { is_after_crash, .. } => {
+                    let was_silent = self.proxy_drops_silent_link(client);
                     let proxy = self.proxy(client);
+                    proxy.moves_from_silence += u64::from(was_silent);
                     (proxy.moves, proxy.has_lost_server) = (proxy.moves + 1, false);
                     proxy.moves_after_crashes += u64::from(is_after_crash);
                 }
@@ -127,6 +162,7 @@ impl World {
                     if close.reason == relay::Reason::Malformed {
                         self.check.fail("Wire", close.why);
                     }
+                    self.proxy_drops_silent_link(client);
                     self.proxy_hangs_up(client);
                     let event = ClientEvent::Closed;
                     return self.schedule(now, Event::Client { client, attempt, event });
@@ -185,9 +221,31 @@ impl World {
     }
 
     fn proxy_hangs_up(&mut self, client: usize) {
-        let proxy = self.proxy(client);
-        let attempt = proxy.link;
-        (proxy.link, proxy.timer_at) = (attempt + 1, 0);
+        let attempt = self.proxy(client).next_link();
         self.send_to_server(client, HostEvent::Disconnected { client, attempt });
+    }
+
+    fn proxy_sets_aside(&mut self, client: usize) {
+        let (link, it) = (self.proxy(client).next_link(), &self.clients[client]);
+        let (host, to_server_at, from_server_at) = (it.host, it.to_server_at, it.from_server_at);
+        self.proxy(client).silent = Some(SilentLink { link, host, to_server_at, from_server_at });
+    }
+
+    fn proxy_returns(&mut self, client: usize) {
+        self.proxy_hangs_up(client);
+        let proxy = self.proxy(client);
+        let silent = proxy.silent.take().expect("a connection was set aside");
+        (proxy.link, proxy.returns) = (silent.link, proxy.returns + 1);
+        let it = &mut self.clients[client];
+        (it.host, it.to_server_at, it.from_server_at) =
+            (silent.host, silent.to_server_at, silent.from_server_at);
+    }
+
+    /// Closes the connection that is set aside, and returns whether there was one.
+    fn proxy_drops_silent_link(&mut self, client: usize) -> bool {
+        let Some(silent) = self.proxy(client).silent.take() else { return false };
+        let event = HostEvent::Disconnected { client, attempt: silent.link };
+        self.schedule_host(silent.to_server_at.max(self.now), silent.host, event);
+        true
     }
 }

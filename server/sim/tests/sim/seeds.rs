@@ -39,6 +39,8 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
                     sum.responses += summary.responses;
                     sum.moves += summary.moves;
                     sum.moves_after_crashes += summary.moves_after_crashes;
+                    sum.moves_from_silence += summary.moves_from_silence;
+                    sum.returns += summary.returns;
                     sum.coverage.add(&summary.coverage);
                 }
                 Err(violation) => failures.push(explain(seed, options, &violation)),
@@ -57,6 +59,8 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
         sum.responses += others.responses;
         sum.moves += others.moves;
         sum.moves_after_crashes += others.moves_after_crashes;
+        sum.moves_from_silence += others.moves_from_silence;
+        sum.returns += others.returns;
         sum.coverage.add(&others.coverage);
         (failures, sum)
     })
@@ -119,11 +123,13 @@ fn clients_of_a_proxy_notice_no_move_under_random_faults() {
     let options = Options { has_proxies: true, ..Options::default() };
     let count = number("SIM_SEEDS", SEEDS) / 5;
     let (failures, sum) = run_all(number("SIM_FROM", 0), count, options);
-    let Summary { moves, moves_after_crashes, faults, .. } = sum;
+    let Summary { moves, moves_after_crashes, moves_from_silence, returns, faults, .. } = sum;
     println!("{count} seeds: {moves} moves, {moves_after_crashes} after crashes, {faults} faults");
+    println!("{moves_from_silence} moves from a silent server, {returns} returns to one");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(sum.faults > 0 && sum.moves > count, "the seeds must inject faults and move sessions");
     assert!(moves_after_crashes > 0, "the seeds must move sessions without a GoAway");
+    assert!(moves_from_silence + returns > 0, "the seeds must make servers silent");
 }
 
 #[test]

@@ -44,7 +44,7 @@ impl IncrementalApply {
     /// If the payload cannot be decoded.
     pub fn new(mut payload: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(&payload);
-        let header = TxnHeader::decode(&mut reader)?;
+        let header = TxnHeader::read(&mut reader)?;
         let has_list = header.op == OpCode::Multi || !is_bodiless(reader.rest());
         let count = if has_list { reader.length()?.unwrap_or(0) } else { 0 };
         let kind = match header.op {

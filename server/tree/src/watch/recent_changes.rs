@@ -149,12 +149,13 @@ impl Log {
     }
 
     fn push(&mut self, change: &Change) {
-        if !self.blocks.back().is_some_and(|block| block.has_space_for(change)) {
-            self.blocks.push_back(Block::new(self.end));
-        }
-        self.bytes += self.blocks.back_mut().expect("a block was just added").push(change);
+        let block = match self.blocks.back_mut() {
+            Some(block) if block.has_space_for(change) => block,
+            _ => self.blocks.push_back_mut(Block::new(self.end)),
+        };
+        self.bytes += block.push(change);
         self.end.0 += 1;
-        if self.is_provisional && self.bytes > self.bytes_max {
+        if self.bytes > self.bytes_max && self.is_provisional {
             *self = Self { is_stopped: true, ..Self::default() };
         }
         while self.bytes > self.bytes_max {
@@ -215,23 +216,25 @@ impl Block {
         if self.entries.is_empty() {
             self.bytes += BLOCK_LEN * size_of::<Entry>() + self.paths.len().max(BLOCK_PATH_BYTES);
         }
-        let acls = [self.keep(&change.acl), self.keep(&change.parent_acl)];
+        if !change.acl.is_open() || !change.parent_acl.is_open() {
+            self.keep(&change.acl);
+            self.keep(&change.parent_acl);
+        }
+        let acls = [change.acl.address(), change.parent_acl.address()];
         let path_end = self.paths.len() as u32;
         self.entries.push(Entry { zxid: change.zxid, kind: change.kind, path_end, acls });
         self.age_ms = 0;
         self.bytes - before
     }
 
-    /// Keeps an ACL, which the tree may drop, and returns its address.
-    #[inline]
-    fn keep(&mut self, acl: &AclList) -> usize {
+    /// Keeps an ACL, which the tree may drop.
+    fn keep(&mut self, acl: &AclList) {
         if !acl.is_open() {
             self.acls.entry(acl.address()).or_insert_with(|| {
                 self.bytes += acl.memory_bytes() as usize;
                 acl.clone()
             });
         }
-        acl.address()
     }
 
     fn get(&self, index: usize) -> Option<Change> {
