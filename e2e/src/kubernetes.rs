@@ -1,5 +1,9 @@
 //! The operator and its ensembles on the lab's Kubernetes cluster.
 
+mod pod_logs;
+
+pub mod evidence;
+
 pub mod lab;
 
 pub mod api_proxy;

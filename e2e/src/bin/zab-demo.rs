@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use e2e::commands::{Kubectl, run};
-use e2e::kubernetes::lab;
 use e2e::kubernetes::rolling::rolling_restart;
+use e2e::kubernetes::{evidence, lab};
 use workload::report::{Report, progress_printer};
 
 /// The namespace of the demo ensemble. It is kept after the demo.
@@ -20,7 +20,7 @@ fn main() -> anyhow::Result<()> {
     );
     lab::install_operator()?;
     let kubectl = Kubectl::new(NAMESPACE);
-    let report = run_demo(&kubectl, &mut progress).inspect_err(|_| lab::dump(&kubectl))?;
+    let report = evidence::checked(&kubectl, || run_demo(&kubectl, &mut progress))?;
     report.print("the rolling restart")?;
     print_next_steps();
     Ok(())

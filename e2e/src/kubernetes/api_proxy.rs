@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -110,6 +111,7 @@ struct Inner {
     upstream: Upstream,
     kill: Kill,
     fault: watch::Sender<Fault>,
+    has_delayed_lease: AtomicBool,
     stats: Mutex<ProxyStats>,
     requests: Mutex<usize>,
 }
@@ -133,6 +135,7 @@ impl ApiProxy {
             upstream,
             kill,
             fault: watch::Sender::new(Fault::None),
+            has_delayed_lease: AtomicBool::new(false),
             stats: Mutex::default(),
             requests: Mutex::default(),
         });
@@ -149,7 +152,15 @@ impl ApiProxy {
 
     /// Sets the fault for all later requests.
     pub fn set_fault(&self, fault: Fault) {
+        let delays_lease = matches!(fault, Fault::Outage | Fault::DelayReads);
+        self.inner.has_delayed_lease.fetch_or(delays_lease, Ordering::AcqRel);
         self.inner.fault.send_replace(fault);
+    }
+
+    /// Whether any fault so far could make the operator lose its lease.
+    #[must_use]
+    pub fn has_delayed_lease(&self) -> bool {
+        self.inner.has_delayed_lease.load(Ordering::Acquire)
     }
 
     /// Returns a snapshot of the request statistics.

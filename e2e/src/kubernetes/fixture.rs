@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use crate::commands::{Kubectl, run};
 use crate::kubernetes::api_proxy::{Fault, Upstream};
-use crate::kubernetes::lab;
 use crate::kubernetes::operator::{Clock, Operator};
 use crate::kubernetes::rolling::is_done;
+use crate::kubernetes::{evidence, lab};
 use crate::local::process::{Process, command};
 use crate::scratch::{Scratch, free_port};
 use crate::wait::wait_for;
@@ -78,7 +78,8 @@ impl<'a> OperatorFixture<'a> {
                 operator: (*name).to_owned(),
                 site: site.to_owned(),
             };
-            operators.push(Operator::start(upstream, clock, &scratch.path().join(name))?);
+            let log = evidence::directory(kubectl).join(format!("{name}.log"));
+            operators.push(Operator::start(upstream, clock, &scratch.path().join(name), log)?);
         }
         Ok(Self { kubectl, operators, api_server: address, _proxy: proxy, _scratch: scratch })
     }

@@ -1,5 +1,5 @@
 //! Helpers for tests on the lab's Kubernetes cluster: installing the operator, test namespaces, the
-//! example `ZabCluster`, the writer pod, and diagnostics for failures.
+//! example `ZabCluster` and the writer pod.
 //!
 //! These tests must run in the lab's control plane network (`e2e/lab/lab exec -- …`). There,
 //! kubectl and helm are configured for the cluster, and pod IPs are reachable.
@@ -16,11 +16,10 @@ pub use workload::writer_pod::stop_writing;
 
 use crate::commands::{Kubectl, run};
 use crate::http;
+use crate::kubernetes::evidence::{self, OPERATOR_NAMESPACE};
 use crate::repository;
 use crate::wait::wait_for;
 
-/// The namespace of the operator.
-const OPERATOR_NAMESPACE: &str = "zab-system";
 /// The chart's default metrics port of the operator.
 const OPERATOR_METRICS_PORT: u16 = 8080;
 /// The registry name of the images that the lab builds.
@@ -113,11 +112,10 @@ pub fn uninstall_operator() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `test` in a new namespace `name`, and deletes the namespace on success. On failure, prints
-/// diagnostics and keeps the namespace for inspection.
+/// Runs `test` in a new namespace `name`, and deletes the namespace on success.
 ///
 /// # Errors
-/// Returns the error of `test`, or fails if the namespace cannot be created.
+/// As [`evidence::checked`]. Also fails if the namespace cannot be created.
 pub fn in_namespace<T>(
     name: &str,
     test: impl FnOnce(&Kubectl) -> anyhow::Result<T>,
@@ -137,41 +135,9 @@ pub fn in_namespace_of<T>(
     let delete = ["delete", "namespace", name, "--ignore-not-found", "--wait"];
     kubectl.run_for(Duration::from_secs(120), &delete)?;
     kubectl.run(&["create", "namespace", name])?;
-    match test(kubectl) {
-        Ok(value) => {
-            kubectl.run(&["delete", "namespace", name, "--wait=false"])?;
-            Ok(value)
-        }
-        Err(error) => {
-            dump(kubectl);
-            Err(error)
-        }
-    }
-}
-
-/// Prints the objects, events, logs and server metrics of a namespace.
-pub fn dump(kubectl: &Kubectl) {
-    let show = |title: &str, arguments: &[&str]| {
-        let text = kubectl.run(arguments).unwrap_or_else(|error| format!("{error:#}\n"));
-        eprintln!("--- {title}\n{text}");
-    };
-    show("objects", &["get", "zab,statefulset,pod,pvc,pdb", "--output=wide"]);
-    show("ZabCluster", &["describe", "zab"]);
-    show("events", &["get", "events", "--sort-by=.lastTimestamp"]);
-    show("backups", &["get", "zabbackup,zabbackupschedule,job,deployment", "--output=wide"]);
-    show("other logs", &["logs", "--selector=!zab.dev/ensemble", "--prefix", "--tail=40"]);
-    for pod in pods(kubectl).unwrap_or_default() {
-        show(&format!("log of {}", pod.name), &["logs", &pod.name, "--tail=60"]);
-        if let Some(address) = &pod.address {
-            let metrics =
-                http_get(address, "/metrics").unwrap_or_else(|error| format!("{error:#}"));
-            let own_series = metrics.lines().filter(|line| line.starts_with("zab_"));
-            eprintln!("--- metrics of {}\n{}", pod.name, own_series.collect::<Vec<_>>().join("\n"));
-        }
-    }
-    let operator = Kubectl::new(OPERATOR_NAMESPACE);
-    let log = operator.run(&["logs", "deployment/zab-operator", "--tail=100"]);
-    eprintln!("--- log of the operator\n{}", log.unwrap_or_else(|error| format!("{error:#}")));
+    let value = evidence::checked(kubectl, || test(kubectl))?;
+    kubectl.run(&["delete", "namespace", name, "--wait=false"])?;
+    Ok(value)
 }
 
 /// A server pod.
@@ -356,6 +322,7 @@ pub fn series(metrics: &str, name: &str) -> Option<f64> {
 /// # Errors
 /// Fails if the command fails.
 pub fn lab_fault(arguments: &[&str]) -> anyhow::Result<()> {
+    evidence::on_fault(arguments);
     lab_command(&[&["fault"], arguments].concat())
 }
 
@@ -367,4 +334,16 @@ pub fn lab_command(arguments: &[&str]) -> anyhow::Result<()> {
     let status = Command::new(repository().join("e2e/lab/lab")).args(arguments).status()?;
     anyhow::ensure!(status.success(), "`lab {}` failed: {status}", arguments.join(" "));
     Ok(())
+}
+
+/// Sends SIGKILL to the first container of a pod. The kubelet then restarts it.
+///
+/// # Errors
+/// Fails if the container does not run.
+pub fn kill_container(pod: &Value) -> anyhow::Result<()> {
+    let node = pod["spec"]["nodeName"].as_str().context("the pod has no node")?;
+    let id = pod["status"]["containerStatuses"][0]["containerID"].as_str();
+    let id = id.context("the pod has no container")?.trim_start_matches("containerd://");
+    let kill = ["ctr", "--namespace=k8s.io", "tasks", "kill", "--signal=KILL", id];
+    lab_command(&[&["node", node, "--"], &kill[..]].concat())
 }

@@ -1,9 +1,12 @@
 //! Runs the operator as a local process behind an [`ApiProxy`]. Like a kubelet, the harness
-//! restarts the process whenever it exits.
+//! restarts the process whenever it exits. An exit that the test did not cause is recorded in the
+//! log, and fails the test.
 
 use std::fs;
+use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -14,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::background::Background;
 use crate::kubernetes::api_proxy::{ApiProxy, Upstream};
+use crate::kubernetes::evidence::UNEXPECTED_EXIT;
 use crate::local::process::{Process, command};
 use crate::scratch::free_port;
 
@@ -32,6 +36,33 @@ pub enum Clock {
     Fast,
 }
 
+/// The process that runs now.
+#[derive(Default)]
+struct Current {
+    id: AtomicU32,
+    /// The id of the last process that the test has killed.
+    killed: AtomicU32,
+}
+
+impl Current {
+    fn kill(&self) {
+        let id = self.id.load(Ordering::Acquire);
+        self.killed.store(id, Ordering::Release);
+        if let Some(id) = i32::try_from(id).ok().and_then(Pid::from_raw) {
+            // The process may have exited already.
+            let _ = kill_process(id, Signal::KILL);
+        }
+    }
+
+    /// Whether the test has caused an exit. An operator that loses its lease exits with code 1.
+    fn is_expected(&self, status: ExitStatus, proxy: &ApiProxy) -> bool {
+        match status.code() {
+            None => self.killed.load(Ordering::Acquire) == self.id.load(Ordering::Acquire),
+            Some(code) => code == 1 && proxy.has_delayed_lease(),
+        }
+    }
+}
+
 /// A supervised operator process. Dropping it kills the process.
 pub struct Operator {
     /// The proxy between this operator and the API server.
@@ -40,27 +71,26 @@ pub struct Operator {
     pub metrics: SocketAddr,
     starts: Arc<AtomicUsize>,
     is_stopping: Arc<AtomicBool>,
-    process: Arc<AtomicU32>,
+    process: Arc<Current>,
     thread: Option<JoinHandle<()>>,
     _background: Background,
 }
 
 impl Operator {
-    /// Starts the operator. Its log and kubeconfig go to `directory`, which no other operator may
-    /// use.
+    /// Starts the operator. Its kubeconfig goes to `directory`, which no other operator may use.
     ///
     /// # Errors
     /// Fails if the binary or libfaketime is missing, or if the proxy cannot start.
-    pub fn start(upstream: Upstream, clock: Clock, directory: &Path) -> Result<Self> {
+    pub fn start(upstream: Upstream, clock: Clock, directory: &Path, log: PathBuf) -> Result<Self> {
         let program = binary()?;
         let faketime = match clock {
             Clock::Accurate => None,
             Clock::Fast => Some(faketime()?),
         };
         let background = Background::new()?;
-        let process = Arc::new(AtomicU32::new(0));
+        let process = Arc::new(Current::default());
         let current = process.clone();
-        let kill = Box::new(move || kill(&current));
+        let kill = Box::new(move || current.kill());
         let proxy = background.runtime().block_on(ApiProxy::start(upstream.clone(), kill))?;
         fs::create_dir_all(directory)?;
         let kubeconfig = directory.join("kubeconfig");
@@ -71,7 +101,7 @@ impl Operator {
         let thread = std::thread::spawn({
             let (starts, is_stopping, process) =
                 (starts.clone(), is_stopping.clone(), process.clone());
-            let log = directory.join("operator.log");
+            let proxy = proxy.clone();
             move || {
                 while !is_stopping.load(Ordering::Acquire) {
                     starts.fetch_add(1, Ordering::AcqRel);
@@ -84,9 +114,17 @@ impl Operator {
                     }
                     let mut running =
                         Process::start(command, &log).expect("the operator binary starts");
-                    process.store(running.id(), Ordering::Release);
-                    // Wait until the process exits or is killed.
-                    let _ = running.wait_for_exit(RUN_TIME_MAX);
+                    process.id.store(running.id(), Ordering::Release);
+                    // `drop` may have killed the previous process just now.
+                    if is_stopping.load(Ordering::Acquire) {
+                        return;
+                    }
+                    let status = running.wait_for_exit(RUN_TIME_MAX).expect("the test ends");
+                    if !process.is_expected(status, &proxy) {
+                        let log = fs::File::options().append(true).open(&log);
+                        log.and_then(|mut log| writeln!(log, "{UNEXPECTED_EXIT}: {status}"))
+                            .expect("the log is writable");
+                    }
                     std::thread::sleep(RESTART_DELAY);
                 }
             }
@@ -104,13 +142,13 @@ impl Operator {
 
     /// Kills the process with SIGKILL. It is then started again.
     pub fn kill(&self) {
-        kill(&self.process);
+        self.process.kill();
     }
 
     /// Returns the id of the current process.
     #[must_use]
     pub fn process_id(&self) -> u32 {
-        self.process.load(Ordering::Acquire)
+        self.process.id.load(Ordering::Acquire)
     }
 
     /// Returns the number of times that the process was started.
@@ -123,19 +161,11 @@ impl Operator {
 impl Drop for Operator {
     fn drop(&mut self) {
         self.is_stopping.store(true, Ordering::Release);
-        kill(&self.process);
+        self.process.kill();
         if let Some(thread) = self.thread.take() {
             // If the thread panicked, it has already printed the reason.
             let _ = thread.join();
         }
-    }
-}
-
-fn kill(process: &AtomicU32) {
-    let id = i32::try_from(process.load(Ordering::Acquire)).ok().and_then(Pid::from_raw);
-    if let Some(id) = id {
-        // The process may have exited already.
-        let _ = kill_process(id, Signal::KILL);
     }
 }
 

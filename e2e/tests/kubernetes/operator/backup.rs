@@ -7,7 +7,7 @@ use client::{Acl, CreateMode, Id, permission};
 use e2e::commands::{Kubectl, run, run_with_input};
 use e2e::kubernetes::fixture::{OperatorFixture, TIMEOUT};
 use e2e::kubernetes::lab::{
-    CONTROL_PLANE, archive_to_volume, in_namespace, lab_command, lab_fault, pods,
+    CONTROL_PLANE, archive_to_volume, in_namespace, kill_container, lab_fault, pods,
 };
 use e2e::kubernetes::operator::Clock;
 use e2e::local::clients::Clients;
@@ -311,16 +311,8 @@ fn create_large_znodes(endpoint: &Endpoint) -> Result<()> {
     clients.wait(client.close())
 }
 
-/// Sends SIGKILL to the first container of a pod. The kubelet then restarts it.
-fn kill_container(pod: &Value) -> Result<()> {
-    let node = pod["spec"]["nodeName"].as_str().context("the pod has no node")?;
-    let id = pod["status"]["containerStatuses"][0]["containerID"].as_str();
-    let id = id.context("the pod has no container")?.trim_start_matches("containerd://");
-    let kill = ["ctr", "--namespace=k8s.io", "tasks", "kill", "--signal=KILL", id];
-    lab_command(&[&["node", node, "--"], &kill[..]].concat())
-}
-
 fn kill_leader(kubectl: &Kubectl) -> Result<()> {
+    e2e::kubernetes::evidence::expect_server_restarts(kubectl)?;
     let cluster = kubectl.get(&["zab", NAME])?;
     let leader = cluster["status"]["membership"]["leader"].as_str().context("no server leads")?;
     kill_container(&kubectl.get(&["pod", leader])?)

@@ -23,6 +23,7 @@ mod bucket;
 mod backup;
 mod bootstrap;
 mod certificates;
+mod crashes;
 mod culprit;
 mod disruptions;
 mod drains;

@@ -51,7 +51,7 @@ pub(crate) fn installed<T>(commit: &str, test: impl FnOnce() -> Result<T>) -> Re
     kubectl.run(&["create", "namespace", NAMESPACE])?;
     let values = ["--set-string", &images, "--set", &own];
     helm(&[&["install", "zab-operator", chart, "--create-namespace"], &values[..]].concat())?;
-    let result = test().inspect_err(|_| lab::dump(&kubectl))?;
+    let result = e2e::kubernetes::evidence::checked(&kubectl, test)?;
     remove()?;
     Ok(result)
 }

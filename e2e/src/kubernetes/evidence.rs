@@ -1,0 +1,131 @@
+//! Fails a lab test for a crash that its own checks would miss, and keeps the evidence of a failed
+//! test in one directory.
+
+use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use anyhow::{Context as _, Result, anyhow};
+
+use crate::commands::Kubectl;
+use crate::kubernetes::pod_logs::{PodLogs, Restart};
+
+/// The namespace of the operator that Helm installs.
+pub(super) const OPERATOR_NAMESPACE: &str = "zab-system";
+
+/// What the harness writes to the log of an operator process that has exited by itself.
+pub(super) const UNEXPECTED_EXIT: &str = "the operator exited, and the test did not cause that";
+
+/// A line with any of these fails the test, in whichever log it is.
+const FAILURES: [&str; 3] = ["panicked at", "UnsafeStep", UNEXPECTED_EXIT];
+
+/// The file that [`expect_server_restarts`] creates.
+const RESTARTS_EXPECTED: &str = "restarts-expected";
+
+/// The faults of the lab so far. Any of them can cost an operator its lease, and it then exits.
+static FAULTS: AtomicUsize = AtomicUsize::new(0);
+/// Those of them that stop or start the containers of a machine.
+static POWER_FAULTS: AtomicUsize = AtomicUsize::new(0);
+
+/// Records a call of `lab fault`.
+pub(super) fn on_fault(arguments: &[&str]) {
+    let is_power = matches!(arguments, ["power-off" | "power-on" | "replace-node", ..]);
+    FAULTS.fetch_add(1, Relaxed);
+    POWER_FAULTS.fetch_add(is_power.into(), Relaxed);
+}
+
+/// Returns the directory of the test that runs in the namespace of `kubectl`.
+#[must_use]
+pub fn directory(kubectl: &Kubectl) -> PathBuf {
+    let cluster =
+        if kubectl.targeted(&[]).contains(&"--kubeconfig") { ".other-cluster" } else { "" };
+    crate::repository().join(format!("target/check/lab/{}{cluster}", kubectl.namespace()))
+}
+
+/// Lets the server containers of a test restart, because the test kills them or breaks them.
+///
+/// # Errors
+/// Fails outside [`checked`].
+pub fn expect_server_restarts(kubectl: &Kubectl) -> Result<()> {
+    Ok(fs::write(directory(kubectl).join(RESTARTS_EXPECTED), "")?)
+}
+
+/// Runs `test`, and watches the pods in the namespace of `kubectl` and the operator.
+///
+/// # Errors
+/// Returns the error of `test`. Also fails if a log has a panic or the reason `UnsafeStep`, or if a
+/// server or an operator has restarted unasked. The error then names the [`directory`].
+pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result<T> {
+    let directory = directory(kubectl);
+    // Only a failed run leaves it.
+    let _ = fs::remove_dir_all(&directory);
+    fs::create_dir_all(&directory)?;
+    let faults = || [&FAULTS, &POWER_FAULTS].map(|count| count.load(Relaxed));
+    let (before, logs) = (faults(), PodLogs::start(&[kubectl.namespace(), OPERATOR_NAMESPACE]));
+    let result = catch_unwind(AssertUnwindSafe(test));
+    let is_unasked = |restart: &Restart| match restart.container.as_str() {
+        "operator" => faults()[0] == before[0],
+        "server" => faults()[1] == before[1] && !directory.join(RESTARTS_EXPECTED).exists(),
+        _ => false,
+    };
+    let restarts = logs.finish(&directory)?.into_iter().filter(is_unasked);
+    let mut crashes = Vec::from_iter(restarts.map(|it| format!("{} restarted unasked", it.pod)));
+    crashes.extend(failures_in_logs(&directory)?);
+    let result = match result {
+        Ok(Ok(value)) if crashes.is_empty() => {
+            fs::remove_dir_all(&directory)?;
+            return Ok(value);
+        }
+        failed => failed,
+    };
+    save_state(kubectl, &directory)?;
+    crashes.push(format!("the logs, resources and events are in {}", directory.display()));
+    let summary = crashes.join("\n");
+    match result {
+        Ok(Ok(_)) => Err(anyhow!(summary)),
+        Ok(Err(error)) => Err(error).context(summary),
+        Err(panic) => {
+            eprintln!("Error: {summary}");
+            resume_unwind(panic)
+        }
+    }
+}
+
+/// Returns the first line of each log that shows a failure, with the line after it.
+fn failures_in_logs(directory: &Path) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let log = String::from_utf8_lossy(&fs::read(entry.path())?).into_owned();
+        let mut lines = log.lines().skip_while(|line| !FAILURES.iter().any(|it| line.contains(it)));
+        if let Some(line) = lines.next() {
+            let (name, next) = (entry.file_name(), lines.next().unwrap_or_default());
+            found.push(format!("{}: {line}\n{next}", name.display()));
+        }
+    }
+    Ok(found)
+}
+
+/// Saves the resources, the events and the servers' metrics. It prints the part that usually
+/// explains a failure, because CI shows only the output.
+fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
+    let run = |arguments: &[&str]| kubectl.run(arguments).unwrap_or_else(|it| format!("{it:#}\n"));
+    let kinds = "zab,zabobserverpool,zabuser,zabbackup,zabbackupschedule,statefulset,deployment,\
+                 job,pod,pvc,pdb,service,configmap";
+    let overview = run(&["get", kinds, "--output=wide"]) + &run(&["describe", "zab"]);
+    eprintln!("{overview}");
+    fs::write(directory.join("overview.txt"), overview)?;
+    fs::write(directory.join("resources.yaml"), run(&["get", kinds, "--output=yaml"]))?;
+    fs::write(directory.join("events.txt"), run(&["get", "events", "--sort-by=.lastTimestamp"]))?;
+    let columns = "--output=custom-columns=:.metadata.name,:.status.podIP";
+    for line in run(&["get", "pods", "--selector=zab.dev/ensemble", columns]).lines() {
+        if let [pod, address] = Vec::from_iter(line.split_whitespace())[..]
+            && let Ok(address) = format!("{address}:7000").parse()
+            && let Ok((_, metrics)) = crate::http::get(address, "/metrics")
+        {
+            fs::write(directory.join(format!("{pod}.metrics")), metrics)?;
+        }
+    }
+    Ok(())
+}
