@@ -348,6 +348,7 @@ impl Relay {
     }
 
     fn start_search(&mut self, now_ms: u64) {
+        assert_eq!(self.passing_bytes, 0, "a request whose response has begun is not repeated");
         self.search = Search::new(now_ms, &self.session, self.settings.connect_timeout_ms);
         self.dial(now_ms);
     }
@@ -374,6 +375,8 @@ impl Relay {
                     .push_back(Action::Moved { took_ms, is_after_crash: session.is_recovering() });
                 session.end_move();
             }
+            assert!(self.requests.is_unsent(), "a new server gets every unanswered request whole");
+            assert!(self.silent.is_none(), "only one server gets requests");
             // A report during the handshake does not cover the watches that were still arriving.
             session.reports.progress = None;
             (self.state, self.client_active_ms) = (State::Relaying(support), now_ms);

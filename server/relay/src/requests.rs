@@ -78,7 +78,16 @@ impl Requests {
     }
 
     pub(crate) fn on_written(&mut self, bytes: usize) {
+        assert!(
+            bytes <= self.unwritten().len(),
+            "the server cannot get bytes that were not offered"
+        );
         self.written += bytes;
+    }
+
+    /// Whether the current server has got no byte of a request.
+    pub(crate) fn is_unsent(&self) -> bool {
+        self.written == 0
     }
 
     /// Returns the request that `reply` answers.
@@ -109,8 +118,10 @@ impl Requests {
 
     /// Drops the request at [`Found::index`].
     pub(crate) fn on_answered(&mut self, index: usize) {
-        self.entries[index].is_answered = true;
+        let was_answered = std::mem::replace(&mut self.entries[index].is_answered, true);
+        assert!(!was_answered, "a request has one response");
         while let Some(Entry { request, .. }) = self.entries.pop_front_if(|it| it.is_answered) {
+            assert!(request.frame_bytes <= self.written, "only a request that was sent is dropped");
             self.buffer.advance(request.frame_bytes);
             self.parsed -= request.frame_bytes;
             self.written -= request.frame_bytes;

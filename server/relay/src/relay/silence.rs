@@ -81,6 +81,7 @@ impl Relay {
     /// Ends a move from a silent server, if there is one, as if it had not begun.
     pub(super) fn return_to_silent_server(&mut self, now_ms: u64) {
         let Some(silent) = self.silent.take() else { return };
+        assert!(self.requests.is_unsent(), "no other server has got the requests");
         self.session.end_move();
         self.requests.on_written(silent.written_bytes);
         (self.session.reports, self.from_server) = (silent.reports, silent.input);
