@@ -26,7 +26,12 @@ pub struct Sizes {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     trials: u8,
     /// Comma-separated faults of the failover part.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "stopped,killed,hung,freezes")]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "stopped,killed,hung,freezes,killed-behind-proxy,hung-behind-proxy"
+    )]
     faults: Vec<Fault>,
     /// Number of znodes for memory, restart and join. 0 skips those measurements.
     #[arg(long, default_value_t = 1_000_000)]
@@ -194,7 +199,9 @@ impl Suite {
         for &fault in &self.sizes.faults {
             let into = results.failover.entry(fault).or_default();
             let kinds = if fault.depends_on_timers() { &self.all_kinds } else { &self.kinds };
-            self.each(fault.name(), kinds, into, &mut results.missing, |kind, directory| {
+            let is_wanted = |kind: &&Kind| !fault.has_proxy() || !matches!(kind, Kind::Java { .. });
+            let kinds = Vec::from_iter(kinds.iter().filter(is_wanted).cloned());
+            self.each(fault.name(), &kinds, into, &mut results.missing, |kind, directory| {
                 failover::measure(kind, directory, fault, self.sizes.trials.into())
             });
         }

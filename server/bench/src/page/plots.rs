@@ -59,7 +59,7 @@ pub(super) fn latency(results: &Throughput) -> Chart {
 }
 
 pub(super) fn failover(results: &Results) -> Chart {
-    let faults = || positions().zip(&results.failover);
+    let faults = || positions().zip(results.failover.iter().filter(|(it, _)| !it.has_proxy()));
     Chart {
         title: "Pause of Java clients, median (log scale)".to_owned(),
         style: Style::LogPoints,

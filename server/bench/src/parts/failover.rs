@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::links::Link;
+use e2e::local::proxy::LocalProxy;
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::local::stall::{self, Stall};
 use e2e::wait::poll_for;
@@ -62,6 +63,10 @@ pub enum Fault {
     /// The leader's syncs block for 12 s.
     #[value(alias = "own-disk-stalled")]
     DiskStalled,
+    /// The leader gets SIGKILL, and the clients use `zab proxy`.
+    KilledBehindProxy,
+    /// The leader gets SIGSTOP, and the clients use `zab proxy`.
+    HungBehindProxy,
 }
 
 impl Fault {
@@ -76,6 +81,8 @@ impl Fault {
             Self::Freezes => "Leader frozen",
             Self::ShortStalls => "Short disk stalls",
             Self::DiskStalled => "Long disk stall",
+            Self::KilledBehindProxy => "Leader killed, proxy",
+            Self::HungBehindProxy => "Leader hung, proxy",
         }
     }
 
@@ -90,6 +97,12 @@ impl Fault {
             Self::Freezes => "it is suspended four times for 1.5 s",
             Self::ShortStalls => "each server's syncs block for 1 to 3 s in every 10 s, for 150 s",
             Self::DiskStalled => "the leader's syncs block for 12 s",
+            Self::KilledBehindProxy => {
+                "all clients use [the proxy](proxy.md#crashes), and those of the leader count too"
+            }
+            Self::HungBehindProxy => {
+                "the same with SIGSTOP. A session whose write it interrupts waits for its timeout"
+            }
         }
     }
 
@@ -100,9 +113,15 @@ impl Fault {
         !matches!(self, Self::Stopped | Self::Killed | Self::DiskStalled)
     }
 
+    /// Whether the clients use `zab proxy`, which hides no fault of Apache ZooKeeper.
+    #[must_use]
+    pub fn has_proxy(self) -> bool {
+        matches!(self, Self::KilledBehindProxy | Self::HungBehindProxy)
+    }
+
     /// Whether the leader does not come back.
     fn is_lasting(self) -> bool {
-        matches!(self, Self::Stopped | Self::Killed | Self::Hung | Self::CutOff)
+        self.has_proxy() || matches!(self, Self::Stopped | Self::Killed | Self::Hung | Self::CutOff)
     }
 }
 
@@ -144,9 +163,11 @@ fn trial(
 ) -> Result<Trial> {
     let (ensemble, members) = (&servers.ensemble, servers.members());
     let first = epoch(members[0].client_address())?;
+    let addresses = ensemble.addresses(&[1, 2, 3]);
+    let proxy = fault.has_proxy().then(|| LocalProxy::start(&addresses)).transpose()?;
+    let connect_string = proxy.as_ref().map_or(addresses, |it| it.address.clone());
     let mut writers = BTreeMap::new();
     for library in Library::ALL {
-        let connect_string = ensemble.addresses(&[1, 2, 3]);
         writers.insert(library, Writers::start(library, &connect_string, ensemble.directory())?);
     }
     sleep(delay);
@@ -155,7 +176,8 @@ fn trial(
         Ok(Some((epoch(members[0].client_address())?, members[servers.leader()?])))
     })?;
     ensure!(before == first || kind.is_tuned(), "the ensemble lost its leader before the fault");
-    let excluded = if fault.is_lasting() { sessions_of(leader)? } else { BTreeSet::new() };
+    let is_disconnecting = fault.is_lasting() && !fault.has_proxy();
+    let excluded = if is_disconnecting { sessions_of(leader)? } else { BTreeSet::new() };
     writers.values_mut().for_each(|it| it.begin(&excluded));
 
     inject(fault, servers, directory)?;
@@ -187,8 +209,8 @@ fn inject(fault: Fault, servers: &Servers, directory: &Path) -> Result<()> {
     let process = Pid::from_raw(members[leader].process_id().try_into()?).context("no process")?;
     match fault {
         Fault::Stopped => kill_process(process, Signal::TERM)?,
-        Fault::Killed => kill_process(process, Signal::KILL)?,
-        Fault::Hung => kill_process(process, Signal::STOP)?,
+        Fault::Killed | Fault::KilledBehindProxy => kill_process(process, Signal::KILL)?,
+        Fault::Hung | Fault::HungBehindProxy => kill_process(process, Signal::STOP)?,
         Fault::CutOff => {
             servers.ensemble.links().set_between(&[u8::try_from(leader + 1)?], Link::Silent);
         }
