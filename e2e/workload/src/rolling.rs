@@ -51,7 +51,7 @@ pub fn restart_servers(
     nonce: &str,
     progress: &mut dyn FnMut(&str),
 ) -> anyhow::Result<()> {
-    let pods_before = uids(kubectl)?;
+    let (pods_before, before) = (uids(kubectl)?, kubectl.get(&["zab", "three-zones"])?);
     let patch = format!(r#"{{"spec":{{"rollout":{{"restartNonce":"{nonce}"}}}}}}"#);
     progress(&format!(
         "Requesting a rolling restart of all servers\n\
@@ -59,19 +59,52 @@ pub fn restart_servers(
         kubectl.targeted(&[]).join(" ")
     ));
     kubectl.run(&["patch", "zab", "three-zones", "--type=merge", "--patch", &patch])?;
-    let mut last_step = String::new();
+    let mut printed = BTreeSet::new();
     wait_for(Duration::from_secs(600), "the rolling restart to finish", || {
         let zab = kubectl.get(&["zab", "three-zones"])?;
-        let plan = zab["status"]["plan"][0].as_str().unwrap_or_default();
-        if !plan.is_empty() && plan != last_step {
-            plan.clone_into(&mut last_step);
-            progress(&format!("Operator: {plan}"));
+        for line in progress_lines(&before, &zab) {
+            if printed.insert(line.clone()) {
+                progress(&line);
+            }
         }
         Ok(is_done(&zab).then_some(()))
     })?;
     let kept: Vec<_> = uids(kubectl)?.intersection(&pods_before).cloned().collect();
     anyhow::ensure!(kept.is_empty(), "these pods were not restarted: {kept:?}");
     Ok(())
+}
+
+/// Returns a line for each restart that has begun since `before`, and for each wait in it. They
+/// come from the state, so a step between two polls is not missed.
+fn progress_lines(before: &Value, now: &Value) -> Vec<String> {
+    let list =
+        |zab: &Value, name: &str| zab["status"][name].as_array().cloned().unwrap_or_default();
+    let (waits, mut lines) = (list(now, "waits"), Vec::new());
+    for old in list(before, "members") {
+        let Some(new) = list(now, "members").into_iter().find(|it| it["pod"] == old["pod"]) else {
+            continue;
+        };
+        let pod = old["pod"].as_str().unwrap_or_default();
+        let is_replaced = new["podUid"] != old["podUid"];
+        let is_stopping =
+            |wait: &Value| wait["subject"]["pod"] == pod && wait["subject"]["terminating"] == true;
+        if is_replaced || waits.iter().any(is_stopping) {
+            let role = if old["role"] == "Leader" { "the leader" } else { "a follower" };
+            lines.push(format!("Restarting {pod}, {role}"));
+            lines.push(format!("  Waiting for {pod} to start and catch up"));
+        }
+        if is_replaced && new["synced"] == true {
+            lines.push(format!("  {pod} is in sync. Waiting to see that it stays healthy"));
+        }
+    }
+    // These belong to every restart, and the lines above cover them.
+    let usual = ["Confirming", "MemberDown", "NoQuorum", "RollingRestart", "Settling"];
+    let reasons = waits.iter().filter_map(|wait| wait["reason"].as_str());
+    let others = reasons.filter(|reason| !usual.contains(reason));
+    lines.extend(
+        others.map(|it| format!("  Waiting, with the reason {it}; `describe zab` says why")),
+    );
+    lines
 }
 
 /// Whether the operator has observed the latest spec of a `ZabCluster`, completed its rollout, and
@@ -104,4 +137,28 @@ fn uids(kubectl: &Kubectl) -> anyhow::Result<BTreeSet<String>> {
     let list = kubectl.get(&["pods", "--selector=app.kubernetes.io/managed-by=zab-operator"])?;
     let items = list["items"].as_array().into_iter().flatten();
     Ok(items.filter_map(|item| item["metadata"]["uid"].as_str().map(str::to_owned)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn restart_that_ended_between_two_polls_has_its_lines() {
+        let member =
+            |pod, uid| json!({ "pod": pod, "podUid": uid, "role": "Follower", "synced": true });
+        let before = json!({ "status": { "members": [member("a", "1"), member("b", "2")] } });
+        let waits = json!([{ "reason": "Settling" }, { "reason": "EvictionBlocked" }]);
+        let now = json!({ "status": { "members": [member("a", "1"), member("b", "3")], "waits": waits } });
+        assert!(progress_lines(&before, &before).is_empty());
+        let expected = [
+            "Restarting b, a follower",
+            "  Waiting for b to start and catch up",
+            "  b is in sync. Waiting to see that it stays healthy",
+            "  Waiting, with the reason EvictionBlocked; `describe zab` says why",
+        ];
+        assert_eq!(progress_lines(&before, &now), expected);
+    }
 }
