@@ -32,6 +32,17 @@ pub fn of(server: &Server) -> Option<&'static str> {
              permanently gone, run kubectl zab replace with the pod's name"
         }
         None if server.may_get_a_new_node() => "add a node that fits the pod, or change spec.pods",
+        None if server.has_no_node() => {
+            "give the pod's PVC a volume; kubectl describe pvc says why it has none"
+        }
         None => return None,
     })
+}
+
+/// Returns the next action for a server that runs and has loaded its data, but has no leader.
+pub fn without_leader(server: &Server) -> Option<&'static str> {
+    let report = server.report.as_ref().filter(|_| server.wait_reason.is_none())?;
+    (server.live_pod().is_some() && !report.serving && report.loading().is_none()).then_some(
+        "read the server's log, and check that it reaches the others on ports 2888 and 3888",
+    )
 }

@@ -126,6 +126,7 @@ fn wait_cause(report: &Report, wait: &Wait) -> Option<Cause> {
         None => wait.message.clone(),
     };
     let remedy = servers().find_map(remedy::of).filter(|_| is_outage || wait.server.is_some());
+    let remedy = remedy.or_else(|| wait.server.and(servers().find_map(remedy::without_leader)));
     let message = match next_action {
         Some(action) => deadlines::message(&description, deadline, remedy.unwrap_or(action)),
         None => description,

@@ -45,6 +45,27 @@ fn documented_exceptions_from_the_majority_rule_match_the_code() {
     assert_eq!(documented, names(Exception::ALL));
 }
 
+/// The page shows each output as `kubectl zab status` prints it, wrapped and shortened.
+#[test]
+fn outputs_on_the_troubleshooting_page_are_those_of_its_script() {
+    let read = |path| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
+    let script = read("testdata/plan/status/troubleshooting_page").unwrap();
+    let script = script.replace("Ready=False", "Status:").replace("=True", " True");
+    let script = script.replace("Unreachable:", "Unreachable");
+    let page = read("../../docs/kubernetes/troubleshooting.md").unwrap().replace("example-", "x-");
+    let outputs =
+        Vec::from_iter(page.split("```text").skip(1).filter_map(|it| it.split("```").next()));
+    assert!(outputs.len() >= 8);
+    for output in outputs {
+        let output = Vec::from_iter(output.split_whitespace()).join(" ");
+        let is_in = |line| {
+            let mut parts = output.split('…').map(str::trim);
+            parts.try_fold(line, |rest: &str, part| Some(rest.split_once(part)?.1)).is_some()
+        };
+        assert!(script.lines().any(is_in), "the script prints nothing like: {output}");
+    }
+}
+
 /// Adds the name of every function in the Rust files under `directory` to `functions`.
 fn collect_functions(directory: &Path, functions: &mut BTreeSet<String>) {
     for entry in std::fs::read_dir(directory).unwrap().map(Result::unwrap) {

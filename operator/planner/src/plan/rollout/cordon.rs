@@ -34,7 +34,7 @@ pub fn holds(context: &PlanContext<'_>, server: &Server) -> bool {
 pub fn report(server: &Server, builder: &mut PlanBuilder) {
     let message = format!(
         "{} needs a restart, but could not start again: its volume is on node {}, which is \
-         cordoned.",
+         cordoned. Uncordon the node, or replace the volume.",
         timing::display_name(server),
         server.node().unwrap_or_default()
     );
