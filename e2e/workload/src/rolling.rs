@@ -151,7 +151,8 @@ mod tests {
             |pod, uid| json!({ "pod": pod, "podUid": uid, "role": "Follower", "synced": true });
         let before = json!({ "status": { "members": [member("a", "1"), member("b", "2")] } });
         let waits = json!([{ "reason": "Settling" }, { "reason": "EvictionBlocked" }]);
-        let now = json!({ "status": { "members": [member("a", "1"), member("b", "3")], "waits": waits } });
+        let members = [member("a", "1"), member("b", "3")];
+        let now = json!({ "status": { "members": members, "waits": waits } });
         assert!(progress_lines(&before, &before).is_empty());
         let expected = [
             "Restarting b, a follower",
