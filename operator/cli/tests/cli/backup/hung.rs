@@ -60,15 +60,13 @@ fn relay(mut client: &TcpStream, mut server: &TcpStream, budget: &AtomicUsize) {
 
 #[test]
 fn commands_leave_a_server_that_hangs_before_or_during_a_response() {
-    let server = standalone("");
     let data = "x".repeat(100_000);
-    server.run(&["create", "/large", &data]).success();
-    let check = |bytes, is_balancer, is_backup| {
-        let relay = Relay::start(&server, bytes, is_balancer).address;
+    let check = |server: &Server, bytes, is_balancer, is_backup| {
+        let relay = Relay::start(server, bytes, is_balancer).address;
         let all = if is_balancer { relay } else { format!("{relay},{}", server.address) };
         let (store, started) = (Store::new(), Instant::now());
         if is_backup {
-            store.create(&server, &["--server", &all]).success();
+            store.create(server, &["--server", &all]).success();
         } else {
             let mut get = server.command(&["get", "/large", "--server", &all]);
             assert!(run(&mut get, b"").success() == data);
@@ -76,10 +74,14 @@ fn commands_leave_a_server_that_hangs_before_or_during_a_response() {
         assert!(started.elapsed() < PROMPT, "{bytes} bytes, {all}, backup: {is_backup}");
         assert!(!is_backup || store.restored(&["--to", "latest"]) == ["/large"]);
     };
+    let cases = [(0, false), (0, true), (50_000, false), (50_000, true)];
+    // A server sends at most two snapshots at once, so the backups cannot share one.
+    let servers = cases.map(|_| standalone(""));
     std::thread::scope(|scope| {
-        for (bytes, is_balancer) in [(0, false), (0, true), (50_000, false), (50_000, true)] {
-            scope.spawn(move || check(bytes, is_balancer, false));
-            scope.spawn(move || check(bytes, is_balancer, true));
+        for (server, (bytes, is_balancer)) in servers.iter().zip(cases) {
+            server.run(&["create", "/large", &data]).success();
+            scope.spawn(move || check(server, bytes, is_balancer, false));
+            scope.spawn(move || check(server, bytes, is_balancer, true));
         }
     });
 }
