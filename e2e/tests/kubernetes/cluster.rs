@@ -56,7 +56,12 @@ fn rolling_restart_under_load_loses_no_write_and_needs_one_election() {
         let prometheus = monitoring::start_prometheus(&[])?;
         deploy(kubectl)?;
         monitoring::wait_for_health(&prometheus, kubectl)?;
-        let report = rolling_restart(kubectl, &mut |text| eprintln!("{text}"))?;
+        let mut restarts = 0;
+        let report = rolling_restart(kubectl, &mut |text| {
+            eprintln!("{text}");
+            restarts += usize::from(text.starts_with("Restarting "));
+        })?;
+        anyhow::ensure!(restarts == 3, "the demo showed {restarts} restarts");
         monitoring::wait_for_health(&prometheus, kubectl)?;
         // The counters of the followers cover the restart of the leader, which comes last.
         for pod in pods(kubectl)? {

@@ -85,10 +85,8 @@ fn progress_lines(before: &Value, now: &Value) -> Vec<String> {
             continue;
         };
         let pod = old["pod"].as_str().unwrap_or_default();
-        let is_replaced = new["podUid"] != old["podUid"];
-        let is_stopping =
-            |wait: &Value| wait["subject"]["pod"] == pod && wait["subject"]["terminating"] == true;
-        if is_replaced || waits.iter().any(is_stopping) {
+        let is_replaced = new["podUID"] != old["podUID"];
+        if is_replaced {
             let role = if old["role"] == "Leader" { "the leader" } else { "a follower" };
             lines.push(format!("Restarting {pod}, {role}"));
             lines.push(format!("  Waiting for {pod} to start and catch up"));
@@ -148,7 +146,7 @@ mod tests {
     #[test]
     fn restart_that_ended_between_two_polls_has_its_lines() {
         let member =
-            |pod, uid| json!({ "pod": pod, "podUid": uid, "role": "Follower", "synced": true });
+            |pod, uid| json!({ "pod": pod, "podUID": uid, "role": "Follower", "synced": true });
         let before = json!({ "status": { "members": [member("a", "1"), member("b", "2")] } });
         let waits = json!([{ "reason": "Settling" }, { "reason": "EvictionBlocked" }]);
         let members = [member("a", "1"), member("b", "3")];
