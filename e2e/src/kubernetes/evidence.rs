@@ -17,13 +17,16 @@ pub(super) const OPERATOR_NAMESPACE: &str = "zab-system";
 /// What the harness writes to the log of an operator process that has exited by itself.
 pub(super) const UNEXPECTED_EXIT: &str = "the operator exited, and the test did not cause that";
 
+/// A part of the message for the reason `UnsafeStep`. The log has its event, without that reason.
+const UNSAFE_STEP: &str = "a bug in the operator";
+
 /// A line with any of these fails the test, in whichever log it is.
-const FAILURES: [&str; 3] = ["panicked at", "UnsafeStep", UNEXPECTED_EXIT];
+const FAILURES: [&str; 3] = ["panicked at", UNSAFE_STEP, UNEXPECTED_EXIT];
 
 /// The file that [`expect_server_restarts`] creates.
 const RESTARTS_EXPECTED: &str = "restarts-expected";
 
-/// The faults of the lab so far. Any of them can cost an operator its lease, and it then exits.
+/// The faults of the lab so far that can cost an operator its lease. It then exits.
 static FAULTS: AtomicUsize = AtomicUsize::new(0);
 /// Those of them that stop or start the containers of a machine.
 static POWER_FAULTS: AtomicUsize = AtomicUsize::new(0);
@@ -31,7 +34,7 @@ static POWER_FAULTS: AtomicUsize = AtomicUsize::new(0);
 /// Records a call of `lab fault`.
 pub(super) fn on_fault(arguments: &[&str]) {
     let is_power = matches!(arguments, ["power-off" | "power-on" | "replace-node", ..]);
-    FAULTS.fetch_add(1, Relaxed);
+    FAULTS.fetch_add((is_power || matches!(arguments, ["cut" | "block", ..])).into(), Relaxed);
     POWER_FAULTS.fetch_add(is_power.into(), Relaxed);
 }
 
@@ -118,6 +121,8 @@ fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
     fs::write(directory.join("overview.txt"), overview)?;
     fs::write(directory.join("resources.yaml"), run(&["get", kinds, "--output=yaml"]))?;
     fs::write(directory.join("events.txt"), run(&["get", "events", "--sort-by=.lastTimestamp"]))?;
+    let operator = ["describe", "pods", "--namespace", OPERATOR_NAMESPACE];
+    fs::write(directory.join("operator-pods.txt"), run(&operator))?;
     let columns = "--output=custom-columns=:.metadata.name,:.status.podIP";
     for line in run(&["get", "pods", "--selector=zab.dev/ensemble", columns]).lines() {
         if let [pod, address] = Vec::from_iter(line.split_whitespace())[..]
@@ -128,4 +133,13 @@ fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn message_of_an_unsafe_step_is_the_one_that_fails_a_test() {
+        let source = crate::repository().join("operator/planner/src/plan/final_check.rs");
+        assert!(std::fs::read_to_string(source).unwrap().contains(super::UNSAFE_STEP));
+    }
 }
