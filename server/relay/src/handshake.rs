@@ -109,8 +109,9 @@ impl Handshake {
     fn on_session(&mut self, session: &Session, to_client: &mut BytesMut) -> Result<Step, Close> {
         let response = self.connect_response()?;
         if response.timeout_ms == moves::OUTDATED_TIMEOUT_MS && session.is_moving() {
-            return Err(Reason::SessionChanged
-                .because("the session may have a later transaction than this connection knows"));
+            return Err(Reason::SessionChanged.because(
+                "the leader has a later transaction of the session, or is too old to check that",
+            ));
         }
         if response.timeout_ms <= 0 {
             // A connected client learns of the expiry when it reconnects.

@@ -449,6 +449,10 @@ impl Relay {
     }
 
     fn leave_server(&mut self, now_ms: u64) -> Result<(), Close> {
+        // Each move renews the session, so a series of them would keep a frozen client's locks.
+        if self.requests.is_empty() && now_ms > self.client_input_ms + self.session_timeout_ms() {
+            return Err(Reason::Idle.because("the client has sent nothing for a session timeout"));
+        }
         self.requests.rewind()?;
         self.hang_up(AVOID_CLOSED_MS);
         self.start_search(now_ms);

@@ -300,6 +300,16 @@ fn silence_that_follows_an_overdue_ping_does_not_renew_the_session() {
 }
 
 #[test]
+fn client_that_has_sent_nothing_for_its_timeout_does_not_move() {
+    for (now_ms, closed) in [(9_000, None), (9_001, Some(Reason::Idle))] {
+        let mut it = Fixture::connected();
+        it.now_ms = now_ms;
+        it.server(&message(&GO_AWAY));
+        assert_eq!(it.closed(), closed);
+    }
+}
+
+#[test]
 fn silence_has_no_effect_on_a_session_that_cannot_move() {
     let (login, half) = (request(1, OpCode::Sasl.code(), &0), &reply(2, 78, b"data")[..21]);
     let reports = [message(&Message::Alive(500)), message(&PROGRESS)].concat();

@@ -3,7 +3,7 @@
 //! A paused server looks like a lost one. Its connection therefore stays open until another server
 //! has granted the session. If none does, the relay returns to it and keeps waiting.
 
-use super::{AVOID_SILENT_MS, Relay, SilentServer, State};
+use super::{AVOID_CLOSED_MS, Relay, SilentServer, State};
 use crate::handshake::Support;
 use crate::io::Action;
 use crate::reports::Reports;
@@ -72,7 +72,8 @@ impl Relay {
         let (input, active_ms) = (std::mem::take(&mut self.from_server), self.server_active_ms);
         let silent = SilentServer { reports, input, has_answered: false, written_bytes, active_ms };
         (self.silent, self.is_repeating) = (Some(Box::new(silent)), !self.requests.is_empty());
-        self.actions.push_back(Action::SetAside { avoid_ms: AVOID_SILENT_MS });
+        // The server may only have paused. A lost one is avoided for longer once a dial fails.
+        self.actions.push_back(Action::SetAside { avoid_ms: AVOID_CLOSED_MS });
         self.start_search(now_ms);
         // Without the move, the client would wait until it gives up.
         self.search.deadline_ms = now_ms + self.session_timeout_ms();
