@@ -20,6 +20,10 @@ pub(super) const UNEXPECTED_EXIT: &str = "the operator exited, and the test did 
 /// A part of the message for the reason `UnsafeStep`. The log has its event, without that reason.
 const UNSAFE_STEP: &str = "a bug in the operator";
 
+/// The error of an operator whose API server was too slow, as it can be beside the other tests.
+/// That exit is by design, and fails no test.
+pub(super) const LEASE_EXPIRED: &str = "the lease was not renewed in time";
+
 /// A line with any of these fails the test, in whichever log it is.
 const FAILURES: [&str; 3] = ["panicked at", UNSAFE_STEP, UNEXPECTED_EXIT];
 
@@ -68,7 +72,7 @@ pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result
     let (before, logs) = (faults(), PodLogs::start(&[kubectl.namespace(), OPERATOR_NAMESPACE]));
     let result = catch_unwind(AssertUnwindSafe(test));
     let is_unasked = |restart: &Restart| match restart.container.as_str() {
-        "operator" => faults()[0] == before[0],
+        "operator" => faults()[0] == before[0] && !has_lost_lease(&directory, &restart.pod),
         "server" => faults()[1] == before[1] && !directory.join(RESTARTS_EXPECTED).exists(),
         _ => false,
     };
@@ -93,6 +97,12 @@ pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result
             resume_unwind(panic)
         }
     }
+}
+
+fn has_lost_lease(directory: &Path, pod: &str) -> bool {
+    let logs = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut own = logs.filter(|it| it.file_name().to_string_lossy().starts_with(pod));
+    own.any(|it| fs::read_to_string(it.path()).is_ok_and(|log| log.contains(LEASE_EXPIRED)))
 }
 
 /// Returns the first line of each log that shows a failure, with the line after it.
@@ -138,8 +148,13 @@ fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn message_of_an_unsafe_step_is_the_one_that_fails_a_test() {
-        let source = crate::repository().join("operator/planner/src/plan/final_check.rs");
-        assert!(std::fs::read_to_string(source).unwrap().contains(super::UNSAFE_STEP));
+    fn operator_has_the_messages_that_the_logs_are_searched_for() {
+        for (file, part) in [
+            ("operator/planner/src/plan/final_check.rs", super::UNSAFE_STEP),
+            ("operator/src/lease.rs", super::LEASE_EXPIRED),
+        ] {
+            let source = std::fs::read_to_string(crate::repository().join(file)).unwrap();
+            assert!(source.contains(part), "{file} lacks {part:?}");
+        }
     }
 }

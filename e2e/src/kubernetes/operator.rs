@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::background::Background;
 use crate::kubernetes::api_proxy::{ApiProxy, Upstream};
-use crate::kubernetes::evidence::UNEXPECTED_EXIT;
+use crate::kubernetes::evidence::{LEASE_EXPIRED, UNEXPECTED_EXIT};
 use crate::local::process::{Process, command};
 use crate::scratch::free_port;
 
@@ -112,6 +112,7 @@ impl Operator {
                         // Timers use the monotonic clock, which clock skew does not affect.
                         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
                     }
+                    let earlier_bytes = fs::metadata(&log).map_or(0, |it| it.len() as usize);
                     let mut running =
                         Process::start(command, &log).expect("the operator binary starts");
                     process.id.store(running.id(), Ordering::Release);
@@ -120,7 +121,13 @@ impl Operator {
                         return;
                     }
                     let status = running.wait_for_exit(RUN_TIME_MAX).expect("the test ends");
-                    if !process.is_expected(status, &proxy) {
+                    let has_lost_lease = || {
+                        running
+                            .log()
+                            .get(earlier_bytes..)
+                            .is_some_and(|it| it.contains(LEASE_EXPIRED))
+                    };
+                    if !process.is_expected(status, &proxy) && !has_lost_lease() {
                         let log = fs::File::options().append(true).open(&log);
                         log.and_then(|mut log| writeln!(log, "{UNEXPECTED_EXIT}: {status}"))
                             .expect("the log is writable");
