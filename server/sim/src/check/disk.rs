@@ -155,6 +155,10 @@ impl Check {
 
     /// Records that the empty disk was filled from a snapshot.
     pub(crate) fn on_disk_restored(&mut self, host: usize, disk: DiskGhost) {
+        // The copy has forgotten its epochs. One that never had a transaction may be used again.
+        // Any other one is the current epoch of another voter, which wins the vote of all voters.
+        let broadcast = &self.broadcast_epochs;
+        self.leaders.retain(|epoch, leader| *leader != host || broadcast.contains(epoch));
         self.servers[host].is_copy = true;
         self.servers[host].disk = disk;
     }

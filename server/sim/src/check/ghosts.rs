@@ -193,6 +193,8 @@ pub(crate) struct Check {
     /// The reconfigurations that leaders have proposed, by zxid.
     pub(super) changes: BTreeMap<Zxid, ProposedChange>,
     pub(super) leaders: BTreeMap<Epoch, usize>,
+    /// The epochs whose leaders got as far as to propose transactions.
+    pub(super) broadcast_epochs: BTreeSet<Epoch>,
     /// The histories that leaders created by proposing in their own epochs.
     pub(super) proposals: BTreeSet<NodeId>,
     /// Whether the server is standalone and therefore has no leader epochs.
@@ -237,6 +239,7 @@ impl Check {
             servers: servers.collect(),
             committed: Vec::new(),
             leaders: BTreeMap::new(),
+            broadcast_epochs: BTreeSet::new(),
             proposals: BTreeSet::new(),
             is_standalone,
             source_hosts: 0,

@@ -385,6 +385,7 @@ impl Check {
         let established = matches!(status.phase, Phase::Synchronization | Phase::Broadcast);
         let leads =
             (status.leader == Some(status.id) && established).then_some(status.epochs.accepted);
+        self.broadcast_epochs.extend(leads.filter(|_| status.phase == Phase::Broadcast));
         let before = std::mem::replace(&mut self.servers[host].leads, leads);
         let Some(epoch) = leads.filter(|_| leads != before) else {
             return;
