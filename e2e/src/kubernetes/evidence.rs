@@ -27,7 +27,10 @@ pub(super) const LEASE_EXPIRED: &str = "the lease was not renewed in time";
 /// A line with any of these fails the test, in whichever log it is.
 const FAILURES: [&str; 3] = ["panicked at", UNSAFE_STEP, UNEXPECTED_EXIT];
 
-/// The file that [`expect_server_restarts`] creates.
+/// The error of a server whose pod has replaced a force-deleted one, which has not stopped yet.
+const DIRECTORY_LOCKED: &str = "the directory is locked by another process";
+
+/// The file with the text that the log of a server must have, if it exits.
 const RESTARTS_EXPECTED: &str = "restarts-expected";
 
 /// The faults of the lab so far that can cost an operator its lease. It then exits.
@@ -58,6 +61,16 @@ pub fn expect_server_restarts(kubectl: &Kubectl) -> Result<()> {
     Ok(fs::write(directory(kubectl).join(RESTARTS_EXPECTED), "")?)
 }
 
+/// Force-deletes the pod of a server. The next pod may start while the old one still stops. Its
+/// server then exits, because the data directory is locked, and that fails no test.
+///
+/// # Errors
+/// Fails outside [`checked`], or if kubectl fails.
+pub fn force_delete(kubectl: &Kubectl, pod: &str) -> Result<()> {
+    fs::write(directory(kubectl).join(RESTARTS_EXPECTED), DIRECTORY_LOCKED)?;
+    kubectl.run(&["delete", "pod", pod, "--grace-period=0", "--force"]).map(drop)
+}
+
 /// Runs `test`, and watches the pods in the namespace of `kubectl` and the operator.
 ///
 /// # Errors
@@ -71,13 +84,19 @@ pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result
     let faults = || [&FAULTS, &POWER_FAULTS].map(|count| count.load(Relaxed));
     let (before, logs) = (faults(), PodLogs::start(&[kubectl.namespace(), OPERATOR_NAMESPACE]));
     let result = catch_unwind(AssertUnwindSafe(test));
+    let expected = fs::read_to_string(directory.join(RESTARTS_EXPECTED));
     let is_unasked = |restart: &Restart| match restart.container.as_str() {
-        "operator" => faults()[0] == before[0] && !has_lost_lease(&directory, &restart.pod),
-        "server" => faults()[1] == before[1] && !directory.join(RESTARTS_EXPECTED).exists(),
+        "operator" => faults()[0] == before[0] && !restart.log.contains(LEASE_EXPIRED),
+        "server" => {
+            faults()[1] == before[1] && !expected.as_ref().is_ok_and(|it| restart.log.contains(it))
+        }
         _ => false,
     };
     let restarts = logs.finish(&directory)?.into_iter().filter(is_unasked);
-    let mut crashes = Vec::from_iter(restarts.map(|it| format!("{} restarted unasked", it.pod)));
+    let mut crashes = Vec::from_iter(restarts.map(|Restart { pod, log, .. }| {
+        let lines = Vec::from_iter(log.lines());
+        format!("{pod} restarted unasked\n{}", lines[lines.len().saturating_sub(3)..].join("\n"))
+    }));
     crashes.extend(failures_in_logs(&directory)?);
     let result = match result {
         Ok(Ok(value)) if crashes.is_empty() => {
@@ -97,12 +116,6 @@ pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result
             resume_unwind(panic)
         }
     }
-}
-
-fn has_lost_lease(directory: &Path, pod: &str) -> bool {
-    let logs = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut own = logs.filter(|it| it.file_name().to_string_lossy().starts_with(pod));
-    own.any(|it| fs::read_to_string(it.path()).is_ok_and(|log| log.contains(LEASE_EXPIRED)))
 }
 
 /// Returns the first line of each log that shows a failure, with the line after it.
@@ -136,8 +149,7 @@ fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
     let columns = "--output=custom-columns=:.metadata.name,:.status.podIP";
     for line in run(&["get", "pods", "--selector=zab.dev/ensemble", columns]).lines() {
         if let [pod, address] = Vec::from_iter(line.split_whitespace())[..]
-            && let Ok(address) = format!("{address}:7000").parse()
-            && let Ok((_, metrics)) = crate::http::get(address, "/metrics")
+            && let Ok(metrics) = super::lab::http_get(address, "/metrics")
         {
             fs::write(directory.join(format!("{pod}.metrics")), metrics)?;
         }
@@ -152,6 +164,7 @@ mod tests {
         for (file, part) in [
             ("operator/planner/src/plan/final_check.rs", super::UNSAFE_STEP),
             ("operator/src/lease.rs", super::LEASE_EXPIRED),
+            ("server/store/src/error.rs", super::DIRECTORY_LOCKED),
         ] {
             let source = std::fs::read_to_string(crate::repository().join(file)).unwrap();
             assert!(source.contains(part), "{file} lacks {part:?}");

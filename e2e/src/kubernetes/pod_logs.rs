@@ -34,6 +34,8 @@ pub(super) struct PodLogs {
 pub(super) struct Restart {
     pub(super) pod: String,
     pub(super) container: String,
+    /// The log of the run that ended.
+    pub(super) log: String,
 }
 
 impl PodLogs {
@@ -65,11 +67,16 @@ impl PodLogs {
                 &mut log.file,
                 &mut File::options().create(true).append(true).open(copy)?,
             )?;
-            if run != "0.log" && !log.is_older {
-                restarts.push(Restart { pod, container });
+            if let (Ok(run @ 1..), false) = (run.replace(".log", "").parse::<u32>(), log.is_older) {
+                let ended = directory.join(format!("{pod}_{container}_{}.log", run - 1));
+                restarts.push((pod, container, ended));
             }
         }
-        Ok(restarts)
+        let with_log = |(pod, container, ended): (_, _, PathBuf)| {
+            let log = String::from_utf8_lossy(&fs::read(ended).unwrap_or_default()).into_owned();
+            Restart { pod, container, log }
+        };
+        Ok(restarts.into_iter().map(with_log).collect())
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use client::{Acl, CreateMode, Watch};
 use e2e::commands::Kubectl;
+use e2e::kubernetes::evidence::force_delete;
 use e2e::kubernetes::lab::{self, Pod, in_namespace, lab_fault, pods};
 use e2e::kubernetes::rolling::{is_done, restart_servers, rolling_restart};
 use e2e::local::clients::Clients;
@@ -251,7 +252,7 @@ fn fail_over_without_dns(kubectl: &Kubectl) -> anyhow::Result<()> {
     let first_epoch = epoch_of_a_write(&followers[0])?;
 
     let outage = DnsOutage::begin()?;
-    kubectl.run(&["delete", "pod", &leader.name, "--grace-period=0", "--force"])?;
+    force_delete(kubectl, &leader.name)?;
     wait_for_writes_after(first_epoch, &followers, FAILOVER_TIMEOUT)?;
     drop(outage);
 
