@@ -114,7 +114,8 @@ bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=
 bench-backup: ## measure backups and restores of a million znodes, and write the last section of docs/benchmarks.md
 	cargo build --profile release-quick -p zab-cli
 	cargo build --release -p zab-server -p zab-bench
-	$(release)/zab-bench backup --server $(release)/zab-server --cli $(release)-quick/zab --output $(BENCHMARKS)
+	$(release)/zab-bench backup --server $(release)/zab-server --cli $(release)-quick/zab --output $(BENCHMARKS) \
+		--json $(basename $(BENCHMARKS))/backup.json
 
 .PHONY: profile
 profile: ## count the instructions of writes, reads and 90 % reads by stage, for a standalone server, a leader and a follower (Valgrind)

@@ -193,6 +193,9 @@ struct BackupOptions {
     /// Replace the section about backups in this Markdown file, instead of printing it.
     #[arg(long)]
     output: Option<PathBuf>,
+    /// Also write the raw results to this file.
+    #[arg(long)]
+    json: Option<PathBuf>,
 }
 
 /// Servers or throughput rows that can be skipped.
@@ -475,7 +478,11 @@ impl BackupOptions {
             watched: seconds("--watch", self.watch)?,
             includes_java: !self.without_java,
         };
-        let section = backup::markdown::section(&bench, &bench.run()?);
+        let results = bench.run()?;
+        if let Some(path) = &self.json {
+            write(path, &(serde_json::to_string(&results)? + "\n"))?;
+        }
+        let section = backup::markdown::section(&results);
         match &self.output {
             Some(path) => {
                 write(path, &[backup::markdown::split(&read(path)?).0, &section].concat())?

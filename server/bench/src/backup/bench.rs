@@ -28,13 +28,17 @@ pub(super) const PASSWORD: &str = "bench";
 const SUPER_DIGEST: &str = "super:cL126Z+IU/oqNpdKfBqjqSGtCms=";
 
 /// The parameters of the backup benchmark.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct BackupBench {
     /// The zab-server binary.
+    #[serde(skip)]
     pub server: PathBuf,
     /// The `zab` binary.
+    #[serde(skip)]
     pub cli: PathBuf,
     /// The directory for the data and the stores. Its contents are deleted.
+    #[serde(skip)]
     pub directory: PathBuf,
     /// The number of znodes with data.
     pub znodes: u32,

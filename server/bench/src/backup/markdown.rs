@@ -17,8 +17,8 @@ pub fn split(page: &str) -> (&str, &str) {
 
 /// Returns the section.
 #[must_use]
-pub fn section(bench: &BackupBench, results: &Results) -> String {
-    let Results { machine, zab, java, at_risk, restore } = results;
+pub fn section(results: &Results) -> String {
+    let Results { parameters, machine, zab, java, at_risk, restore } = results;
     let both = |show: fn(&ServerResults) -> String| {
         [show(zab), java.as_ref().map_or("–".to_owned(), show)].join(" | ")
     };
@@ -31,12 +31,13 @@ pub fn section(bench: &BackupBench, results: &Results) -> String {
         format!("Start on the restored data | {}", both(|it| seconds(it.startup))),
     ];
     format!(
-        "{HEADING}\n`make bench-backup` generates this section. It ran zab-server {} on {}.\n\n\
+        "{HEADING}\n`make bench-backup` generates this section and its \
+         [raw results](benchmarks/backup.json). It ran zab-server {} on {}.\n\n\
          | Figure | zab | Java |\n|---|---|---|\n| {} |\n\n{}",
         machine.zab_server,
         machine.hardware(),
         rows.join(" |\n| "),
-        method(bench)
+        method(parameters)
     )
 }
 

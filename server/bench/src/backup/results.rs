@@ -3,10 +3,15 @@
 use std::time::Duration;
 
 use e2e::machine::Machine;
+use serde::{Deserialize, Serialize};
+
+use super::BackupBench;
 
 /// All figures of one run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Results {
+    pub(super) parameters: BackupBench,
     pub(super) machine: Machine,
     pub(super) zab: ServerResults,
     pub(super) java: Option<ServerResults>,
@@ -17,7 +22,8 @@ pub struct Results {
 }
 
 /// The figures of one implementation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct ServerResults {
     pub(super) latency: Latency,
     /// The time from the start on restored data until the server serves.
@@ -25,7 +31,8 @@ pub(super) struct ServerResults {
 }
 
 /// The effect of a backup on clients. Each list has at least one value.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Latency {
     pub(super) p99_without_ms: Vec<f64>,
     pub(super) p99_during_ms: Vec<f64>,

@@ -54,7 +54,7 @@ impl BackupBench {
         let zab = ServerResults { latency, startup: self.start_restored(&program, first)?.1 };
         let java = self.includes_java.then(|| self.java(&store, archived, first)).transpose()?;
         remove(&self.directory)?;
-        Ok(Results { machine, zab, java, at_risk, restore })
+        Ok(Results { parameters: self.clone(), machine, zab, java, at_risk, restore })
     }
 
     fn java(&self, store: &Path, archived: i64, cpu: usize) -> Result<ServerResults> {
