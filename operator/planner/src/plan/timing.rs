@@ -150,7 +150,8 @@ pub fn stuck_pod(desired: &Desired, pod: &str, name: &str) -> Wait {
     let message = format!(
         "{name} is still terminating after its grace period of {grace} s. Its node may be \
          unreachable and the server may still be running, so the operator does not force-delete \
-         the pod. If the node is permanently gone, force-delete the pod."
+         the pod. If the node is shut down, give it the taint \
+         node.kubernetes.io/out-of-service=nodeshutdown:NoExecute."
     );
     Wait { subject: WaitSubject::pod(pod, true), ..Wait::new(Reason::CannotStart, message) }
 }

@@ -195,7 +195,8 @@ fn add_members(
     {
         return Err(Refusal(format!(
             "Waiting for the previous PVCs of {pod} to be deleted, which requires its old pod to \
-             terminate. If the node of that pod is permanently gone, force-delete the pod.",
+             terminate. If the node of that pod is shut down, give it the taint \
+             node.kubernetes.io/out-of-service=nodeshutdown:NoExecute.",
             pod = slot.pod
         )));
     }
