@@ -149,7 +149,8 @@ fn save_state(kubectl: &Kubectl, directory: &Path) -> Result<()> {
     let columns = "--output=custom-columns=:.metadata.name,:.status.podIP";
     for line in run(&["get", "pods", "--selector=zab.dev/ensemble", columns]).lines() {
         if let [pod, address] = Vec::from_iter(line.split_whitespace())[..]
-            && let Ok(metrics) = super::lab::http_get(address, "/metrics")
+            && let Ok(address) = format!("{address}:7000").parse()
+            && let Ok((_, metrics)) = crate::http::get(address, "/metrics")
         {
             fs::write(directory.join(format!("{pod}.metrics")), metrics)?;
         }

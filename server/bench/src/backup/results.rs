@@ -5,7 +5,7 @@ use std::time::Duration;
 use e2e::machine::Machine;
 use serde::{Deserialize, Serialize};
 
-use super::BackupBench;
+use super::bench::BackupBench;
 
 /// All figures of one run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
