@@ -84,6 +84,13 @@ mod tests {
     }
 
     #[test]
+    fn committed_section_is_rendered_from_the_committed_results() {
+        let read = |name| std::fs::read_to_string(e2e::repository().join(name)).unwrap();
+        let results = serde_json::from_str(&read("docs/benchmarks/backup.json")).unwrap();
+        assert_eq!(split(&read("docs/benchmarks.md")).1, section(&results));
+    }
+
+    #[test]
     fn page_is_split_before_the_section_if_it_has_one() {
         let section = format!("{HEADING}\nfigures\n");
         assert_eq!(split(&format!("# Title\n{section}")), ("# Title\n", section.as_str()));
