@@ -6,7 +6,7 @@
 lab=e2e/lab/lab
 cache=${ZAB_LAB_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/zab-lab}
 target=${CARGO_TARGET_DIR:-$PWD/target}
-releases=(eb5989e 5455eba f96aa6b ee01cbe c668243 8cfa09b 1d05d70)
+releases=(eb5989e 5455eba f96aa6b ee01cbe c668243 8cfa09b 1d05d70 8b1a6d7)
 # Property tests use the same cases in every run, so a failure points at the change. The long stages draw new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 # The directory of the server and the command that the tests start.

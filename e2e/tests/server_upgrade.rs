@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 const FIRST: &str = "eb5989e";
-const LATER: [&str; 6] = ["5455eba", "f96aa6b", "ee01cbe", "c668243", "8cfa09b", "1d05d70"];
+const LATER: [&str; 7] =
+    ["5455eba", "f96aa6b", "ee01cbe", "c668243", "8cfa09b", "1d05d70", "8b1a6d7"];
 
 /// Short log files and frequent snapshots, so that every release writes and purges both.
 const COMMON_CONFIG: &str =

@@ -86,6 +86,7 @@ impl Policy {
                 "tests/released/1d05d70/",
                 "tests/released/5455eba/",
                 "tests/released/c668243/",
+                "tests/released/8b1a6d7/",
                 "tests/released/8cfa09b/",
                 "tests/released/eb5989e/",
                 "tests/released/ee01cbe/",

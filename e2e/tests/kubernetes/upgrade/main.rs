@@ -68,6 +68,11 @@ fn upgrade_from_1d05d70_and_rollback_restart_no_server_and_lose_no_write() {
 }
 
 #[test]
+fn upgrade_from_8b1a6d7_and_rollback_restart_no_server_and_lose_no_write() {
+    upgrade_and_roll_back("8b1a6d7");
+}
+
+#[test]
 fn operator_is_upgraded_and_replaced_while_its_zone_is_lost() {
     let in_lost_zone = |action: &dyn Fn() -> Result<()>| {
         let (lost, zone) = active_operator()?;
@@ -104,7 +109,7 @@ fn active_operator() -> Result<(String, String)> {
 fn upgrade_and_roll_back(commit: &str) {
     under_load(commit, |kubectl| {
         // Earlier releases handed out other addresses.
-        let has_same_addresses = ["8cfa09b", "1d05d70"].contains(&commit);
+        let has_same_addresses = ["8cfa09b", "1d05d70", "8b1a6d7"].contains(&commit);
         let secrets = || -> Result<Vec<Value>> {
             let names = ENSEMBLES.iter().filter(|_| has_same_addresses);
             names
@@ -123,7 +128,7 @@ fn upgrade_and_roll_back(commit: &str) {
         // `docs/upgrading.md` gives this order.
         upgrade_servers(kubectl, commit)?;
         without_restarts(kubectl, || helm(&["rollback", "zab-operator"]))?;
-        if ["c668243", "8cfa09b", "1d05d70"].contains(&commit) {
+        if ["c668243", "8cfa09b", "1d05d70", "8b1a6d7"].contains(&commit) {
             // The other order leaves the old operator with new servers to downgrade.
             without_restarts(kubectl, release::upgrade)?;
             upgrade_servers(kubectl, CURRENT)?;
