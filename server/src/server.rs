@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use shell::{CoreDriver, Housekeeper, LogWorker};
 use store::volume;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 use tree::SharedTree;
 use zab::{MemberStatus, ServerId};
@@ -189,10 +189,7 @@ async fn run_member(
     let recovered = replica_state(recovered, check.as_ref());
     let (reports, reported) = unbounded_channel();
     let identity = ensemble_identity(&config, &store);
-    let housekeeper = Housekeeper::new(&store, config.process.snap_retain_count);
-    let housekeeping = Housekeeping::start(housekeeper, config.process.has_fixed_snapshots());
-    let worker = LogWorker::new(store, config.process.link_queue_bytes_max);
-    let log = LogThread::start(worker, reports, housekeeping.clone());
+    let (log, housekeeping) = start_storage(&config, store, reports);
     let shards = start_shards(&config, &core, &recovered.tree, &authentication);
     let incarnation = incarnation(&config);
     monitor.recovered(&log, housekeeping.clone(), shards.stats, identity.clone(), incarnation);
@@ -236,6 +233,20 @@ async fn run_member(
     tokio::task::spawn_local(watch);
     notify_systemd();
     serve_until_stopped(shutdown, supervised, record_stop, &commands, &core, &gate, &slots).await
+}
+
+/// Starts the threads that write the log and the snapshots. They report to `core`.
+fn start_storage(
+    config: &Config,
+    store: store::Store,
+    core: UnboundedSender<replica::Input>,
+) -> (LogThread, Housekeeping) {
+    let process = &config.process;
+    let housekeeper = Housekeeper::new(&store, process.snap_retain_count);
+    let housekeeping =
+        Housekeeping::start(housekeeper, process.has_fixed_snapshots(), core.clone());
+    let worker = LogWorker::new(store, process.link_queue_bytes_max);
+    (LogThread::start(worker, core, housekeeping.clone()), housekeeping)
 }
 
 /// Returns the TLS context of the client port, which also accepts the certificates that the stored

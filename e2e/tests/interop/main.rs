@@ -11,6 +11,7 @@ mod admin_server;
 mod auth_providers;
 mod backup;
 mod catching_up;
+mod cleanup_scripts;
 mod clickhouse;
 mod client_tls;
 mod curator;

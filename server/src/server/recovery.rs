@@ -15,6 +15,7 @@ use crate::core_loop::wall_ms;
 use crate::monitoring::status::Startup;
 use crate::runtime::prefault;
 use crate::runtime::random::random_u64;
+use crate::storage::deleted_files;
 
 /// Opens the store on a separate thread and logs the result.
 pub(crate) async fn recover(
@@ -120,6 +121,7 @@ fn open_store(
     }
     let disk = OsDisk::open(&process.data_dir, &process.data_log_dir)?;
     disk.check_writable()?;
+    deleted_files::log_restored(disk.restored());
     if let Some(directory) = disk.copied_logs() {
         let directory = directory.display();
         tracing::warn!(

@@ -1,18 +1,21 @@
 //! The two threads that run the [`Housekeeper`]. One writes snapshots, and the other preallocates
-//! log files.
+//! log files and restores deleted files.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use replica::Input;
 use shell::{Housekeeper, SnapshotJob, SnapshotResult, SnapshotStep};
 use store::{Maintenance, SnapshotOutcome};
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use zab::Zxid;
 
+use super::deleted_files::{CHECK_EVERY, FileCheck};
 use super::snapshot_pace::SnapshotPace;
 use crate::runtime::thread_priority::lower_priority;
 use crate::runtime::timing::Timing;
@@ -72,8 +75,13 @@ pub struct Housekeeping {
 
 impl Housekeeping {
     /// Starts both threads. With `has_fixed_interval`, a setting decides when snapshots are due.
+    /// `core` is asked for a snapshot if a deleted file cannot be restored.
     #[must_use]
-    pub fn start(housekeeper: Housekeeper, has_fixed_interval: bool) -> Self {
+    pub fn start(
+        housekeeper: Housekeeper,
+        has_fixed_interval: bool,
+        core: UnboundedSender<Input>,
+    ) -> Self {
         let counters = Arc::new(SnapshotCounters::default());
         let (snapshots, jobs) = channel();
         let (segments, requests) = channel();
@@ -92,7 +100,8 @@ impl Housekeeping {
                 reported.send_replace(Some(end));
             }
         });
-        spawn("segment", move || prepare_segments(&requests, &housekeeper));
+        let check = FileCheck::new(files.clone(), core);
+        spawn("segment", move || prepare_and_check(&requests, &housekeeper, check));
         Self { snapshots, segments, counters, ends, files }
     }
 
@@ -209,8 +218,14 @@ fn write_snapshot(
     SnapshotEnd { zxid, result }
 }
 
-fn prepare_segments(requests: &Receiver<()>, housekeeper: &Housekeeper) {
-    for () in requests {
+fn prepare_and_check(requests: &Receiver<()>, housekeeper: &Housekeeper, mut check: FileCheck) {
+    loop {
+        check.run_if_due();
+        match requests.recv_timeout(CHECK_EVERY) {
+            Ok(()) => {}
+            Err(RecvTimeoutError::Timeout) => continue,
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
         if let Err(error) = housekeeper.prepare_segment() {
             tracing::warn!(
                 %error,
@@ -234,7 +249,11 @@ mod tests {
         let disk = Arc::new(OsDisk::open(home.path(), home.path()).unwrap());
         let (mut store, recovered) = Store::open(disk, Options::default()).unwrap();
         store.set_compression(Compression::Gzip);
-        let housekeeping = Housekeeping::start(Housekeeper::new(&store, 3), false);
+        let housekeeping = Housekeeping::start(
+            Housekeeper::new(&store, 3),
+            false,
+            tokio::sync::mpsc::unbounded_channel().0,
+        );
         let mut ends = housekeeping.snapshots();
         let mut worker = LogWorker::new(store, 1 << 20);
         let tree = Box::new(recovered.tree.freeze());

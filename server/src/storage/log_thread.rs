@@ -19,8 +19,8 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::runtime::liveness::TaskTimer;
 use crate::runtime::timing::Timing;
-use crate::storage::failure;
 use crate::storage::housekeeping::Housekeeping;
+use crate::storage::{deleted_files, failure};
 
 /// Log statistics for monitoring.
 #[derive(Debug, Default)]
@@ -137,6 +137,8 @@ impl Thread {
         if let Err(error) = self.worker.close() {
             failure::exit(&error);
         }
+        // A script may have run since the last check, and the open files end with the process.
+        deleted_files::restore(self.housekeeping.files());
     }
 
     fn dispatch(&self, outcome: StepOutcome) {

@@ -10,7 +10,7 @@
 
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The number of zero bytes written between two syncs while a file is preallocated. Frequent syncs
 /// keep the log's own syncs from queueing behind the whole file.
@@ -118,6 +118,17 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// # Errors
     /// Any error from the operating system. The error is fatal.
     fn sync_dir(&self, dir: Dir) -> io::Result<()>;
+
+    /// Returns the log directory, if this disk changes a real file system.
+    fn real_log_directory(&self) -> Option<&Path> {
+        None
+    }
+
+    /// Locks the directories again if their lock files were deleted. Returns false if a directory
+    /// is gone, has been replaced, or is locked by another process.
+    fn renew_locks(&self) -> bool {
+        true
+    }
 }
 
 /// An open file. It stays usable after it is renamed or removed.
@@ -154,6 +165,9 @@ pub trait File: fmt::Debug + Send {
     /// Starts to write `bytes` bytes at `offset` to the disk. This neither waits nor makes anything
     /// durable, and a disk may ignore it.
     fn start_writeback(&mut self, _offset: u64, _bytes: u64) {}
+
+    /// Sets the modification time to the present. A disk may ignore this.
+    fn touch(&self) {}
 
     /// Makes the file's contents and length durable (`fdatasync`).
     ///

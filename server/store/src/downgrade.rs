@@ -12,6 +12,7 @@ use zab::Zxid;
 use crate::disk::{Dir, Disk};
 use crate::error::{Error, Result};
 use crate::files::Files;
+use crate::log::links::Links;
 use crate::log::reader::{Reader, Tail, logs};
 use crate::log::{log_marker, segment, txn_log};
 use crate::options::{EmptyDir, Options};
@@ -78,6 +79,10 @@ pub fn downgrade(disk: Arc<dyn Disk>) -> Result<Zxid> {
     let epochs = recovered.epochs;
     files.replace(Dir::Data, epoch_file::ACCEPTED, epochs.accepted.to_string().as_bytes())?;
     files.replace(Dir::Data, epoch_file::CURRENT, epochs.current.to_string().as_bytes())?;
+    // The older release would never free the space of the links.
+    if let Some(links) = Links::of(&files) {
+        links.retain(|_| false).map_err(Error::io("remove the links of", links.0))?;
+    }
     Ok(recovered.last)
 }
 

@@ -1,22 +1,47 @@
 //! File operations whose errors name the operation and the path.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use secrecy::{ExposeSecret as _, ExposeSecretMut as _, SecretSlice};
 
 use crate::disk::{Dir, Disk, File};
 use crate::error::{Error, Result};
+
+/// The bytes that a copy moves at a time.
+const COPY_BYTES: usize = 128 * 1024;
+
+/// The directory and the contents of each small file, by name. One of them has a key.
+type SmallFiles = BTreeMap<String, (Dir, SecretSlice<u8>)>;
 
 /// A [`Disk`] that reports failures as [`Error::Io`].
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     disk: Arc<dyn Disk>,
+    /// What [`Self::restore_small`] writes. The lock is held while one of these files changes.
+    small: Arc<Mutex<SmallFiles>>,
 }
 
 impl Files {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk }
+        Self { disk, small: Arc::default() }
+    }
+
+    fn small(&self) -> MutexGuard<'_, SmallFiles> {
+        self.small.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// See [`Disk::real_log_directory`].
+    pub(crate) fn real_log_directory(&self) -> Option<&Path> {
+        self.disk.real_log_directory()
+    }
+
+    /// See [`Disk::renew_locks`].
+    pub(crate) fn renew_locks(&self) -> bool {
+        self.disk.renew_locks()
     }
 
     pub(crate) fn path(&self, dir: Dir, name: &str) -> PathBuf {
@@ -85,7 +110,11 @@ impl Files {
 
     /// Removes a file. It is not an error if the file does not exist.
     pub(crate) fn remove(&self, dir: Dir, name: &str) -> Result<()> {
-        match self.disk.remove(dir, name) {
+        // Removing a large file can take long, so only a small one is removed under the lock.
+        let small = Some(self.small()).filter(|small| small.contains_key(name));
+        let removed = self.disk.remove(dir, name);
+        small.unwrap_or_else(|| self.small()).remove(name);
+        match removed {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other.map_err(self.io_error("remove", dir, name)),
         }
@@ -105,10 +134,10 @@ impl Files {
 
     /// Returns the contents of a small file, or `None` if it does not exist.
     pub(crate) fn read_small(&self, dir: Dir, name: &str) -> Result<Option<Vec<u8>>> {
-        if !self.exists(dir, name)? {
-            return Ok(None);
-        }
-        let file = self.open(dir, name)?;
+        let file = match self.open(dir, name) {
+            Err(error) if error.is_not_found() => return Ok(None),
+            file => file?,
+        };
         let mut bytes = vec![0; file.size()? as usize];
         let read = file.read_at(0, &mut bytes)?;
         bytes.truncate(read);
@@ -117,27 +146,72 @@ impl Files {
 
     /// Replaces a small file atomically and durably.
     pub(crate) fn replace(&self, dir: Dir, name: &str, bytes: &[u8]) -> Result<()> {
-        self.replace_with(dir, name, bytes, |temporary| self.disk.create(dir, temporary))
+        self.replace_with(&mut self.small(), dir, name, bytes, Disk::create)
     }
 
     /// Like [`Self::replace`], but only the owner can read the file.
     pub(crate) fn replace_private(&self, dir: Dir, name: &str, bytes: &[u8]) -> Result<()> {
-        self.replace_with(dir, name, bytes, |temporary| self.disk.create_private(dir, temporary))
+        self.replace_with(&mut self.small(), dir, name, bytes, Disk::create_private)
+    }
+
+    /// Durably overwrites a part of a small file in place.
+    pub(crate) fn update(&self, dir: Dir, name: &str, offset: usize, bytes: &[u8]) -> Result<()> {
+        let mut small = self.small();
+        let known = small.get_mut(name).map(|(_, contents)| contents.expose_secret_mut());
+        if let Some(part) = known.and_then(|it| it.get_mut(offset..offset + bytes.len())) {
+            part.copy_from_slice(bytes);
+        }
+        let mut file = self.open(dir, name)?;
+        file.write_at(offset as u64, bytes)?;
+        file.sync()
+    }
+
+    /// Writes the small files again that `selects`, and that another program has deleted. Returns
+    /// their paths. Remembers the other selected files for the next call.
+    pub(crate) fn restore_small(
+        &self,
+        dir: Dir,
+        selects: impl Fn(&str) -> bool,
+        is_private: impl Fn(&str) -> bool,
+    ) -> Result<Vec<PathBuf>> {
+        let names = Vec::from_iter(self.list(dir)?.into_iter().filter(|name| selects(name)));
+        let mut small = self.small();
+        for name in &names {
+            if !small.contains_key(name)
+                && let Ok(Some(contents)) = self.read_small(dir, name)
+            {
+                small.insert(name.clone(), (dir, contents.into()));
+            }
+        }
+        let missing = small.iter().filter(|(name, it)| it.0 == dir && !names.contains(name));
+        let missing = missing.map(|(name, it)| (name.clone(), it.1.expose_secret().to_vec()));
+        let mut restored = Vec::new();
+        for (name, contents) in Vec::from_iter(missing) {
+            if selects(&name) && !self.exists(dir, &name)? {
+                let create = if is_private(&name) { Disk::create_private } else { Disk::create };
+                self.replace_with(&mut small, dir, &name, &contents, create)?;
+                restored.push(self.path(dir, &name));
+            }
+        }
+        Ok(restored)
     }
 
     fn replace_with(
         &self,
+        small: &mut SmallFiles,
         dir: Dir,
         name: &str,
         bytes: &[u8],
-        create: impl FnOnce(&str) -> io::Result<Box<dyn File>>,
+        create: impl FnOnce(&(dyn Disk + 'static), Dir, &str) -> io::Result<Box<dyn File>>,
     ) -> Result<()> {
         let temporary = format!("{name}.tmp");
-        let file = create(&temporary).map_err(self.io_error("create", dir, &temporary))?;
+        let file = create(&*self.disk, dir, &temporary);
+        let file = file.map_err(self.io_error("create", dir, &temporary))?;
         let mut file = OpenFile::new(file, self.path(dir, &temporary));
         file.write_at(0, bytes)?;
         file.sync()?;
         self.rename(dir, &temporary, name)?;
+        small.insert(name.to_owned(), (dir, bytes.to_vec().into()));
         self.sync_dir(dir)
     }
 }
@@ -163,7 +237,7 @@ impl OpenFile {
         move |source| Error::Io { op, path: self.path.clone(), source }
     }
 
-    pub(crate) fn path(&self) -> &std::path::Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -199,6 +273,22 @@ impl OpenFile {
 
     pub(crate) fn start_writeback(&mut self, offset: u64, bytes: u64) {
         self.file.start_writeback(offset, bytes);
+    }
+
+    pub(crate) fn touch(&self) {
+        self.file.touch();
+    }
+
+    /// Copies the contents into an empty file, and syncs it.
+    pub(crate) fn copy_to(&self, to: &mut Self) -> Result<()> {
+        let (mut chunk, mut offset) = (self.chunk_buffer(COPY_BYTES)?, 0);
+        while let read @ 1.. = self.read_at(offset, &mut chunk)? {
+            to.write_at(offset, &chunk[..read])?;
+            // Otherwise the log's syncs would queue behind the whole file.
+            to.start_writeback(offset, read as u64);
+            offset += read as u64;
+        }
+        to.sync()
     }
 
     pub(crate) fn sync(&mut self) -> Result<()> {

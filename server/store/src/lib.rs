@@ -13,6 +13,7 @@
 //! dataLogDir/version-2/prepared-log      the preallocated next log file
 //! dataLogDir/version-2/zab-log           the log marker: the name of the newest log file
 //! dataLogDir/version-2/zab-*-after-*     the last zxid before a log file that starts an epoch
+//! dataLogDir/zab-links/*                 hard links to the needed log files and the marker
 //! dataDir/version-2/zab-log-exists       records that the log marker must exist
 //! dataDir/version-2/zab-started          the time of the last startup
 //! dataDir/version-2/zab-set-aside        why damaged-* was quarantined; removed after a resync
@@ -75,6 +76,8 @@ mod empty_snapshot;
 mod maintenance;
 mod recovery;
 
+mod deleted_files;
+
 mod backup;
 mod received_snapshot;
 
@@ -87,6 +90,7 @@ pub mod offline;
 pub use backup::fingerprint::{Fingerprint, InvalidFingerprint};
 pub use backup::log_follower::{FollowError, LogFollower};
 pub use backup::snapshot_export::{check_snapshot, newest_snapshot};
+pub use deleted_files::DeletedFiles;
 pub use directories::os_disk::{OsDisk, volume_bytes};
 pub use directories::{contents, placement, provenance, volume};
 pub use disk::{Dir, Disk, File};

@@ -1,5 +1,5 @@
-//! The transaction log: its format, its readers, its writer, and the markers that reveal a missing
-//! file.
+//! The transaction log: its format, its readers, its writer, the markers that reveal a missing
+//! file, and the links that keep a deleted one.
 
 pub(crate) mod segment;
 
@@ -8,6 +8,9 @@ pub(crate) mod reader;
 pub(crate) mod epoch_boundary;
 
 pub(crate) mod log_marker;
+
+pub(crate) mod links;
+pub(crate) mod needed_files;
 
 pub(crate) mod txn_log;
 

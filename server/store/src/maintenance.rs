@@ -21,7 +21,9 @@ use crate::disk::Dir;
 use crate::error::Result;
 use crate::files::Files;
 use crate::log::log_cursors::LogCursors;
+use crate::log::needed_files::NeededFiles;
 use crate::log::reader::logs;
+use crate::log::txn_log::ActiveFile;
 use crate::log::{segment, txn_log};
 use crate::set_aside;
 use crate::small_files::ensemble_file::{self, EnsembleId};
@@ -34,7 +36,7 @@ use crate::snapshots::snapshot_reader::SnapshotReader;
 
 /// The snapshots that failed to load, each with the reason. They may look complete, but a purge
 /// must keep an older one.
-type Damaged = Vec<(PathBuf, String)>;
+pub(crate) type Damaged = Vec<(PathBuf, String)>;
 
 /// The number of times that the history was truncated or replaced, and a lock.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +98,7 @@ pub enum SnapshotOutcome {
 pub struct SnapshotWriter {
     pub(crate) files: Files,
     pub(crate) history_generation: HistoryGeneration,
+    pub(crate) needed: NeededFiles,
     pub(crate) generation: u64,
     pub(crate) zxid: Zxid,
     /// The tree, until `writing` takes it. A second reference would retain what is written.
@@ -207,6 +210,7 @@ impl SnapshotWriter {
         }
         assert!(writing.is_written(), "a snapshot is complete and synced before it is published");
         snapshot_file::publish(&self.files, &writing.name, &name)?;
+        self.needed.add_snapshot(&self.files, zxid, &name);
         Ok(SnapshotProgress::Done(SnapshotOutcome::Durable))
     }
 }
@@ -228,6 +232,8 @@ pub struct Maintenance {
     pub(crate) segment_bytes: u64,
     pub(crate) compression: Compression,
     pub(crate) received: LastReceived,
+    pub(crate) needed: NeededFiles,
+    pub(crate) active: ActiveFile,
 }
 
 impl Maintenance {

@@ -21,6 +21,7 @@ use crate::disk::Dir;
 use crate::empty_snapshot::may_start_history;
 use crate::error::{Error, FORGET_COMMAND, OLDER_COPY, Result};
 use crate::files::Files;
+use crate::log::needed_files::first_needed;
 use crate::log::reader::{Reader, Record, Tail, logs};
 use crate::log::txn_log::may_follow;
 use crate::log::{epoch_boundary, log_marker, segment};
@@ -160,7 +161,7 @@ pub(crate) fn recover(
         changes: Vec::new(),
         torn: None,
     };
-    let start = logs.iter().rposition(|first| *first <= base.next()).unwrap_or(0);
+    let start = first_needed(&logs, base);
     for first in &logs[start..] {
         replay.file(&segment::name(*first))?;
     }

@@ -75,21 +75,11 @@ fn copy_history(files: &Files, prefix: &str, new_end: Zxid) -> Result<()> {
     for name in snapshots.iter().map(|it| &it.name) {
         let to = format!("{prefix}{name}");
         if !files.try_hard_link(Dir::Data, name, &to) {
-            copy_snapshot(files, name, &to)?;
+            files.open(Dir::Data, name)?.copy_to(&mut files.create(Dir::Data, &to)?)?;
         }
     }
     files.sync_dir(Dir::Data)?;
     copy_log(files, prefix, snapshots.first().map_or(Zxid::ZERO, |it| it.zxid), new_end)
-}
-
-fn copy_snapshot(files: &Files, from: &str, to: &str) -> Result<()> {
-    let (from, mut to) = (files.open(Dir::Data, from)?, files.create(Dir::Data, to)?);
-    let (mut chunk, mut offset) = (from.chunk_buffer(CHUNK_BYTES)?, 0);
-    while let read @ 1.. = from.read_at(offset, &mut chunk)? {
-        to.write_at(offset, &chunk[..read])?;
-        offset += read as u64;
-    }
-    to.sync()
 }
 
 /// Copies the transactions after `after`. The log is about to be truncated to `new_end`.

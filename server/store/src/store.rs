@@ -21,7 +21,9 @@ use crate::log::log_cursors::{self, LogCursors};
 use crate::log::reader::logs;
 use crate::log::txn_log::TxnLog;
 use crate::log::{log_marker, segment};
-use crate::maintenance::{self, HistoryGeneration, LastReceived, Maintenance, SnapshotWriter};
+use crate::maintenance::{
+    self, Damaged, HistoryGeneration, LastReceived, Maintenance, SnapshotWriter,
+};
 use crate::options::Options;
 use crate::recovery::{self, LoadTimes, Report, log_repair, quarantine};
 use crate::set_aside;
@@ -127,6 +129,7 @@ impl Store {
             received: LastReceived::default(),
             failed: None,
         };
+        store.track_needed_files(&history.report.snapshots_skipped)?;
         let recovered = Recovered {
             tree: history.tree,
             epochs,
@@ -323,8 +326,10 @@ impl Store {
                 return Ok(());
             }
             let history_generation = store.history_generation.clone();
-            let _guard = history_generation.advance();
+            let damaged = history_generation.advance();
             store.cursors.clear();
+            // The truncation or the reload after it reports a file that is still missing.
+            let _ = store.maintenance().restore_history(&damaged, &mut Vec::new());
             store.check_can_truncate_to(after)?;
             // Remove the snapshots before the log records, so that the remaining log always covers
             // the remaining snapshots.
@@ -336,7 +341,7 @@ impl Store {
             store.files.sync_dir(Dir::Data)?;
             log_repair::truncate_log(&store.files, after)?;
             store.log.reset(after);
-            Ok(())
+            store.track_needed_files(&damaged)
         })
     }
 
@@ -426,7 +431,7 @@ impl Store {
                 store.files.sync_dir(Dir::Log)?;
             }
             store.log.reset(zxid);
-            Ok(())
+            store.track_needed_files(&Damaged::new())
         })
     }
 
@@ -451,11 +456,12 @@ impl Store {
             store.log.roll_for_snapshot()?;
             // Old log files are purged after a snapshot, and open cursors would keep their space in
             // use.
-            store.cursors.keep_only(store.log.active_path());
+            store.cursors.keep_only(store.log.active_path().as_deref());
             let generation = store.history_generation.get();
             Ok(SnapshotWriter {
                 files: store.files.clone(),
                 history_generation: store.history_generation.clone(),
+                needed: store.log.needed.clone(),
                 generation,
                 zxid: Zxid(tree.last_zxid()),
                 tree: Some(Box::new(tree)),
@@ -495,7 +501,18 @@ impl Store {
             segment_bytes: self.options.segment_bytes,
             compression: self.compression,
             received: self.received.clone(),
+            needed: self.log.needed.clone(),
+            active: self.log.active.clone(),
         }
+    }
+
+    /// Protects the files of a history that was just recovered, truncated or replaced.
+    fn track_needed_files(&self, damaged: &Damaged) -> Result<()> {
+        let is_intact = |name: &str| damaged.iter().all(|(path, _)| !path.ends_with(name));
+        let snapshots = snapshot_file::list(&self.files)?;
+        let newest = snapshots.iter().rfind(|it| is_intact(&it.name));
+        log_marker::touch_newest(&self.files);
+        self.log.needed.reset(&self.files, newest.map(|it| (it.zxid, it.name.as_str())))
     }
 
     /// Runs `operation` unless an earlier one has failed. A failure poisons the store.

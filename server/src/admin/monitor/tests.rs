@@ -102,7 +102,8 @@ async fn with_fixture(test: impl FnOnce(Fixture) + Send + 'static) {
     let options = Options { segment_bytes: 1 << 20, ..Options::default() };
     let (store, recovered) = Store::open(stuck, options).unwrap();
     let identity = EnsembleIdentity::find(store.maintenance());
-    let housekeeping = Housekeeping::start(Housekeeper::new(&store, 3), false);
+    let housekeeping =
+        Housekeeping::start(Housekeeper::new(&store, 3), false, unbounded_channel().0);
     let log = LogThread::start(
         LogWorker::new(store, 1 << 28),
         unbounded_channel().0,

@@ -2,16 +2,19 @@
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rustix::io::Errno;
 
 use crate::directories::placement::{self, LOCK_NAME, TEMPORARY, VERSION_DIR};
 use crate::disk::{Dir, Disk, File, fill};
 use crate::error::{Error, LOCKED, Result};
+use crate::log::links::Links;
+use crate::log::segment;
 use crate::log::txn_log::PREPARED;
 
 /// The data and log directories on a real file system, locked against use by a second server.
@@ -21,8 +24,23 @@ pub struct OsDisk {
     data: PathBuf,
     log: PathBuf,
     copied_logs: Option<PathBuf>,
-    _locks: Locks,
+    restored: Vec<PathBuf>,
+    /// The identities of the data directory, and of the log directory if it is another one.
+    directories: Vec<Option<Identity>>,
+    /// The lock files of those directories.
+    locks: Mutex<Locks>,
 }
+
+/// The device and the inode of a file.
+type Identity = (u64, u64);
+
+fn identity(metadata: io::Result<fs::Metadata>) -> Option<Identity> {
+    metadata.ok().map(|it| (it.dev(), it.ino()))
+}
+
+/// How often a lock file is touched. A script that deletes by age then never empties `version-2`,
+/// and so cannot remove that directory itself.
+const TOUCH_LOCK_EVERY: Duration = Duration::from_secs(600);
 
 /// Locked files, which are unlocked on drop. Closing them is not enough while another thread starts
 /// a process, because the child shares every descriptor until it executes its program.
@@ -40,7 +58,7 @@ impl Drop for Locks {
 
 impl OsDisk {
     /// Durably creates `data_dir/version-2` and `log_dir/version-2` if they are missing, and locks
-    /// both.
+    /// both. Restores the needed log files that a cleanup script has deleted.
     ///
     /// # Errors
     /// If a directory cannot be created, is locked by another process, or has files that show that
@@ -54,8 +72,18 @@ impl OsDisk {
         if !same {
             locks.push(lock(&log)?);
         }
+        let directories = [&data, &log].map(|it| identity(it.metadata()))[..locks.len()].to_vec();
+        let (home, locks) = (data_dir.to_owned(), Mutex::new(Locks(locks)));
+        let restored =
+            Links(&log).restore().map_err(Error::io("restore deleted files in", &log))?;
         let copied_logs = placement::quarantine_copied_logs(data_dir, log_dir)?;
-        Ok(Self { home: data_dir.to_owned(), data, log, copied_logs, _locks: Locks(locks) })
+        Ok(Self { home, data, log, copied_logs, restored, directories, locks })
+    }
+
+    /// Returns the deleted files that [`open`](Self::open) has restored.
+    #[must_use]
+    pub fn restored(&self) -> &[PathBuf] {
+        &self.restored
     }
 
     /// Returns the directory to which [`open`](Self::open) moved redundant log files from
@@ -196,6 +224,14 @@ impl Disk for OsDisk {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 OsFile::read_only(open_with_retry(|| fs::File::open(&path))?)
             }
+            // A cleanup script can run while the history is read.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let link =
+                    segment::zxid_of(name).and_then(|_| Links(&self.log).deleted().remove(name));
+                OsFile::writable(
+                    OpenOptions::new().read(true).write(true).open(link.ok_or(error)?)?,
+                )
+            }
             other => OsFile::writable(other?),
         };
         Ok(Box::new(file))
@@ -230,7 +266,11 @@ impl Disk for OsDisk {
     }
 
     fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.path(dir, from), self.path(dir, to))
+        Links(&self.log).remove(from)?;
+        fs::rename(self.path(dir, from), self.path(dir, to))?;
+        // The periodic check reports a file system without links.
+        let _ = Links(&self.log).add(to);
+        Ok(())
     }
 
     fn hard_link(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
@@ -238,11 +278,34 @@ impl Disk for OsDisk {
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
+        // With its link left, the file would look as if a script had deleted it.
+        Links(&self.log).remove(name)?;
         fs::remove_file(self.path(dir, name))
     }
 
     fn sync_dir(&self, dir: Dir) -> io::Result<()> {
         sync_directory(self.dir(dir))
+    }
+
+    fn real_log_directory(&self) -> Option<&Path> {
+        Some(&self.log)
+    }
+
+    fn renew_locks(&self) -> bool {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let directories = [&self.data, &self.log].into_iter().zip(&self.directories);
+        directories.zip(&mut locks.0).all(|((directory, opened), file)| {
+            if identity(directory.metadata()) != *opened {
+                return false;
+            }
+            let found = directory.join(LOCK_NAME).metadata();
+            let age = found.as_ref().ok().and_then(|it| it.modified().ok()?.elapsed().ok());
+            if age > Some(TOUCH_LOCK_EVERY) {
+                let _ = file.set_modified(SystemTime::now());
+            }
+            identity(found) == identity(file.metadata())
+                || lock(directory).map(|new| *file = new).is_ok()
+        })
     }
 }
 
@@ -348,6 +411,13 @@ impl File for OsFile {
             bytes.try_into().ok(),
             rustix::fs::Advice::DontNeed,
         );
+    }
+
+    fn touch(&self) {
+        // The kernel's own clock keeps the order with other files. A failure changes only that.
+        let now = rustix::fs::Timespec { tv_sec: 0, tv_nsec: rustix::fs::UTIME_NOW };
+        let times = rustix::fs::Timestamps { last_access: now, last_modification: now };
+        let _ = rustix::fs::futimens(&self.file, &times);
     }
 
     fn sync(&mut self) -> io::Result<()> {

@@ -14,7 +14,7 @@ use zab::Zxid;
 use crate::error::{Error, Result};
 use crate::log::epoch_boundary::{self, EpochBoundary};
 use crate::log::stray_logs::{self, Comparison};
-use crate::log::{log_marker, segment, txn_log};
+use crate::log::{links, log_marker, segment, txn_log};
 use crate::small_files::{ensemble_file, epoch_file, members_file, passwords_file, start_stamp};
 use crate::snapshots::snapshot_file;
 
@@ -91,7 +91,15 @@ pub fn is_store_file(name: &str) -> bool {
         NAMES.contains(&name) || zxid_of(name).is_some() || EpochBoundary::parse(name).is_some()
     };
     is_final_name(name)
+        || name == UNFINISHED_COPY
         || name.strip_suffix(TEMPORARY).is_some_and(|name| is_unfinished(name, is_final_name))
+}
+
+/// Whether a running server restores this small file after another program has deleted it.
+pub(crate) fn is_restorable(name: &str) -> bool {
+    // The creation time of `CHECKED` is a part of its meaning. The other two have no data.
+    let is_excluded = [CHECKED, LOCK_NAME, txn_log::PREPARED].contains(&name);
+    (NAMES.contains(&name) && !is_excluded) || EpochBoundary::parse(name).is_some()
 }
 
 /// Whether this is the name of an unfinished store file.
@@ -101,6 +109,9 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 
 /// The suffix of a file that is still being written.
 pub(crate) const TEMPORARY: &str = ".tmp";
+
+/// The temporary name of a deleted snapshot or log file while it is written again.
+pub(crate) const UNFINISHED_COPY: &str = "zab-copy.tmp";
 
 fn is_unfinished(name: &str, is_final_name: impl Fn(&str) -> bool) -> bool {
     let snapshot = name.strip_prefix("new-").or_else(|| name.strip_prefix("received-"));
@@ -300,7 +311,7 @@ pub fn unknown_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
     for entry in directories.iter().filter_map(|it| fs::read_dir(it).ok()).flatten().flatten() {
         let path = entry.path();
         let is_known = entry.file_name().to_str().is_some_and(is_store_file);
-        if !is_known || !path.is_file() {
+        if (!is_known || !path.is_file()) && entry.file_name() != links::INSIDE {
             unknown.push(path);
         }
     }

@@ -126,6 +126,15 @@ pub(crate) fn record_newest_up_to(files: &Files, last: Zxid) -> Result<()> {
     }
 }
 
+/// Makes the newest log file newer than the markers. `ls -t | grep log | tail -n +4` would select
+/// it if both markers and the preallocated file were newer.
+pub(crate) fn touch_newest(files: &Files) {
+    let newest = logs(files).ok().and_then(|mut logs| logs.pop());
+    if let Some(Ok(file)) = newest.map(|first| files.open(Dir::Log, &segment::name(first))) {
+        file.touch();
+    }
+}
+
 /// Writes the marker for a log that ends with `last`, and then the [`MARKER_REQUIRED`] file.
 pub(crate) fn initialize(files: &Files, last: Zxid) -> Result<()> {
     record_newest_up_to(files, last)?;

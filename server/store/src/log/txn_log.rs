@@ -7,14 +7,16 @@
 //!   batch.
 //! - Files that exist at startup are never appended to. The first append starts a new file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use zab::Zxid;
 
 use crate::disk::Dir;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::files::{Files, OpenFile};
+use crate::log::needed_files::NeededFiles;
 use crate::log::reader::BATCH_BYTES_MAX;
 use crate::log::segment::{self, HEADER_BYTES};
 use crate::log::{epoch_boundary, log_marker};
@@ -107,6 +109,31 @@ impl ActiveSegment {
         let page_bytes = self.file.page_bytes();
         segment::guard_offset(self.end + bytes, page_bytes) + page_bytes
     }
+
+    fn close(mut self) -> Result<()> {
+        let (offset, dbid) = segment::closed(self.end);
+        self.file.write_at(offset, &dbid)?;
+        let size = segment::closed_bytes(self.end, self.file.page_bytes());
+        assert!(size > self.end, "closing a log file keeps all its records");
+        self.file.truncate(size)?;
+        self.file.sync()
+    }
+}
+
+/// The active file, if there is one. Another thread closes it if it has been deleted.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ActiveFile(Arc<Mutex<Option<ActiveSegment>>>);
+
+impl ActiveFile {
+    fn lock(&self) -> MutexGuard<'_, Option<ActiveSegment>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Closes the file if `selects` its path, so that the next append starts a new one.
+    pub(crate) fn close_if(&self, selects: impl Fn(&Path) -> bool) -> Result<()> {
+        let mut active = self.lock();
+        active.take_if(|it| selects(it.file.path())).map_or(Ok(()), ActiveSegment::close)
+    }
 }
 
 /// Encoded records that have not been written yet.
@@ -121,7 +148,8 @@ struct Batch {
 #[derive(Debug)]
 pub(crate) struct TxnLog {
     files: Files,
-    active: Option<ActiveSegment>,
+    pub(crate) active: ActiveFile,
+    pub(crate) needed: NeededFiles,
     batches: Vec<Batch>,
     /// An empty buffer whose allocation is reused for the next batch.
     spare: Vec<u8>,
@@ -136,7 +164,8 @@ impl TxnLog {
     pub(crate) fn new(files: Files, segment_bytes: u64, last: Zxid) -> Self {
         Self {
             files,
-            active: None,
+            active: ActiveFile::default(),
+            needed: NeededFiles::default(),
             batches: Vec::new(),
             spare: Vec::new(),
             segment_bytes,
@@ -195,7 +224,7 @@ impl TxnLog {
         let bytes: u64 = self.batches.iter().map(|batch| batch.bytes.len() as u64).sum();
         let fits =
             |it: &ActiveSegment| bytes <= BATCH_BYTES_MAX && it.size_with(bytes) <= it.allocated;
-        (bytes > 0 && !self.active.as_ref().is_some_and(fits)).then_some(bytes)
+        (bytes > 0 && !self.active.lock().as_ref().is_some_and(fits)).then_some(bytes)
     }
 
     /// Makes everything appended durable.
@@ -209,13 +238,7 @@ impl TxnLog {
 
     /// Closes the active file, so that the next append starts a new one.
     pub(crate) fn roll(&mut self) -> Result<()> {
-        let Some(ActiveSegment { mut file, end, .. }) = self.active.take() else { return Ok(()) };
-        let (offset, dbid) = segment::closed(end);
-        file.write_at(offset, &dbid)?;
-        let size = segment::closed_bytes(end, file.page_bytes());
-        assert!(size > end, "closing a log file keeps all its records");
-        file.truncate(size)?;
-        file.sync()
+        self.active.close_if(|_| true)
     }
 
     /// Closes the active file if little of it is left, or if the volume needs its space.
@@ -223,7 +246,7 @@ impl TxnLog {
     /// Releasing the rest of a file and preallocating another delays the log's syncs. At an
     /// ordinary load, doing that at every snapshot would write many more zeros than records.
     pub(crate) fn roll_for_snapshot(&mut self) -> Result<()> {
-        let left = self.active.as_ref().map_or(0, |active| active.size.saturating_sub(active.end));
+        let left = self.active.lock().as_ref().map_or(0, |it| it.size.saturating_sub(it.end));
         // A fault of the data directory must fail only the snapshot.
         let has_space = || spare_bytes(&self.files).is_ok_and(|it| it >= self.segment_bytes);
         if left > FALLBACK_BYTES.min(self.segment_bytes / 4) && has_space() {
@@ -233,19 +256,19 @@ impl TxnLog {
     }
 
     /// Returns the path of the file that records are appended to, if one is open.
-    pub(crate) fn active_path(&self) -> Option<&Path> {
-        self.active.as_ref().map(|active| active.file.path())
+    pub(crate) fn active_path(&self) -> Option<PathBuf> {
+        self.active.lock().as_ref().map(|active| active.file.path().to_owned())
     }
 
     /// Returns the end of the records in the file `path`, if records are appended to it.
     pub(crate) fn end_of(&self, path: &Path) -> Option<u64> {
-        self.active.as_ref().filter(|active| active.file.path() == path).map(|active| active.end)
+        self.active.lock().as_ref().filter(|it| it.file.path() == path).map(|it| it.end)
     }
 
     /// Discards the unwritten records and continues after `last`, which must be the last durable
     /// transaction on disk.
     pub(crate) fn reset(&mut self, last: Zxid) {
-        self.active = None;
+        *self.active.lock() = None;
         self.batches.clear();
         self.last = last;
         self.durable = last;
@@ -257,11 +280,13 @@ impl TxnLog {
         let fits = |active: &ActiveSegment| {
             length <= BATCH_BYTES_MAX && active.size_with(length) <= active.size
         };
-        if !self.active.as_ref().is_some_and(fits) {
-            self.roll()?;
-            self.active = Some(self.start(batch.first)?);
+        let mut active = self.active.lock();
+        if !active.as_ref().is_some_and(fits) {
+            active.take().map_or(Ok(()), ActiveSegment::close)?;
+            *active = Some(self.start(batch.first)?);
+            self.rolls += 1;
         }
-        let active = self.active.as_mut().expect("a file was started above if needed");
+        let active = active.as_mut().expect("a file was started above if needed");
         let (end, page_bytes) = (active.end + length, active.file.page_bytes());
         let guard_at = segment::guard_offset(end, page_bytes);
         if guard_at < active.cached_end {
@@ -295,18 +320,16 @@ impl TxnLog {
 
     /// Starts the log file for `first` by renaming the preallocated file, or by creating a fallback
     /// file.
-    fn start(&mut self, first: Zxid) -> Result<ActiveSegment> {
+    fn start(&self, first: Zxid) -> Result<ActiveSegment> {
         epoch_boundary::record(&self.files, self.durable, first)?;
         let name = segment::name(first);
         match self.files.rename(Dir::Log, PREPARED, &name) {
-            Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
-                self.create_fallback(&name)?;
-            }
+            Err(error) if error.is_not_found() => self.create_fallback(&name)?,
             other => other?,
         }
-        self.files.sync_dir(Dir::Log)?;
         let file = self.files.open(Dir::Log, &name)?;
-        self.rolls += 1;
+        self.needed.add(&self.files, (Dir::Log, first), &name);
+        self.files.sync_dir(Dir::Log)?;
         let allocated = file.size()?;
         let size = allocated.max(self.fallback_bytes());
         Ok(ActiveSegment { size, allocated, file, end: HEADER_BYTES, cached_end: 0 })

@@ -2,6 +2,8 @@
 
 use zab::Zxid;
 
+use crate::log::needed_files::first_needed;
+
 /// The minimum number of snapshots that a regular purge keeps. A snapshot may turn out to be
 /// damaged, and a truncation may need an older one.
 pub const SNAPSHOTS_MIN: usize = 3;
@@ -46,13 +48,10 @@ pub(crate) fn choose(
     let Some(oldest_kept) = complete.len().checked_sub(keep).map(|index| complete[index]) else {
         return PurgeSet::default();
     };
-    // The first needed transaction is in the last file that starts at or before it. All earlier
-    // files can be purged.
-    let next = retain_after.map_or(oldest_kept, |wanted| wanted.min(oldest_kept)).next();
-    let needed_from = logs.iter().rposition(|first| *first <= next).unwrap_or(0);
+    let after = retain_after.map_or(oldest_kept, |wanted| wanted.min(oldest_kept));
     PurgeSet {
         snapshots: snapshots.iter().copied().filter(|zxid| *zxid < oldest_kept).collect(),
-        logs: logs[..needed_from].to_vec(),
+        logs: logs[..first_needed(logs, after)].to_vec(),
     }
 }
 

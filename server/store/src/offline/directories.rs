@@ -12,6 +12,7 @@ use crate::directories::placement::{self, LOCK_NAME, OWNER, VERSION_DIR};
 use crate::directories::volume;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
+use crate::log::links::Links;
 use crate::log::segment;
 use crate::log::stray_logs::names;
 use crate::recovery::quarantine;
@@ -129,7 +130,19 @@ impl Directories {
         (if dir == Dir::Log && self.data == self.log { Dir::Data } else { dir }, name.to_owned())
     }
 
-    /// Lists the store's files, including those in quarantine or set aside.
+    /// Returns the links that a server would use for the log.
+    pub(super) fn links(&self) -> Option<Links<'_>> {
+        setting(&self.log).map(|_| Links(&self.log))
+    }
+
+    /// Returns the path of a file, or of its link if a server would restore it from there.
+    pub(super) fn file(&self, dir: Dir, name: &str) -> PathBuf {
+        let path = self.path(dir).join(name);
+        let links = self.links().filter(|_| !path.exists());
+        links.and_then(|it| it.deleted().remove(name)).unwrap_or(path)
+    }
+
+    /// Lists the store's files, including those in quarantine, set aside, or left only as a link.
     pub(super) fn list(&self) -> Result<Listing> {
         let mut listing = Listing::new();
         for dir in self.distinct() {
@@ -139,6 +152,12 @@ impl Directories {
                 if let Ok(metadata) = fs::metadata(self.path(*dir).join(&name)) {
                     listing.insert((*dir, name), (metadata.len(), metadata.modified().ok()));
                 }
+            }
+        }
+        for (name, link) in self.links().map(Links::deleted).unwrap_or_default() {
+            if let Ok(metadata) = fs::metadata(link) {
+                listing
+                    .insert(self.key(Dir::Log, &name), (metadata.len(), metadata.modified().ok()));
             }
         }
         Ok(listing)

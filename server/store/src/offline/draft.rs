@@ -52,7 +52,7 @@ impl Draft {
     }
 
     fn contents(&self, dir: Dir, origin: &Origin) -> Contents {
-        let path = |name: &str| self.directories.path(dir).join(name);
+        let path = |name: &str| self.directories.file(dir, name);
         match origin {
             Origin::File(name) => {
                 let (end, _) = self.existing[&(dir, name.clone())];

@@ -48,6 +48,11 @@ impl Repair {
                         the command again";
             return Err(Error::Refused { path: data.to_owned(), what: what.to_owned() });
         }
+        if let Some(links) = directories.links() {
+            // The plan counts on the deleted files, and a link would undo a removal by the repair.
+            let released = links.restore().and_then(|_| links.retain(|_| false));
+            released.map_err(Error::io("restore deleted files in", links.0))?;
+        }
         let is_free = |name: &String| {
             directories.distinct().iter().all(|dir| !directories.path(*dir).join(name).exists())
         };

@@ -29,20 +29,17 @@ pub(crate) fn write(files: &Files, dir: Dir, name: &str, line: &str) -> Result<(
         bytes.resize(2 * SLOT_BYTES, b'\n');
         return files.replace(dir, name, &bytes);
     }
-    let mut file = files.open(dir, name)?;
-    file.write_at(count % 2 * SLOT_BYTES as u64, &bytes)?;
-    file.sync()
+    match files.update(dir, name, (count % 2) as usize * SLOT_BYTES, &bytes) {
+        // A cleanup script has deleted the file since it was read.
+        Err(error) if error.is_not_found() => write(files, dir, name, line),
+        updated => updated,
+    }
 }
 
 /// Rewrites and syncs the file's current contents. After a failed sync, the kernel may serve
 /// unwritten pages and consider them clean.
 pub(crate) fn rewrite(files: &Files, dir: Dir, name: &str) -> Result<()> {
-    if let Some(bytes) = files.read_small(dir, name)? {
-        let mut file = files.open(dir, name)?;
-        file.write_at(0, &bytes)?;
-        file.sync()?;
-    }
-    Ok(())
+    files.read_small(dir, name)?.map_or(Ok(()), |bytes| files.update(dir, name, 0, &bytes))
 }
 
 fn newest(files: &Files, dir: Dir, name: &str) -> Result<Option<(u64, String)>> {

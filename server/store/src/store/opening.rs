@@ -66,6 +66,8 @@ pub(super) fn make_durable(files: &Files) -> Result<()> {
             match files.open(dir, &name) {
                 // An unreadable file that does not belong to the store need not be durable.
                 Err(_) if !is_store_file(&name) => {}
+                // A cleanup script may be running.
+                Err(error) if error.is_not_found() => {}
                 file => file?.sync()?,
             }
         }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod apache_zookeeper;
+mod cleanup_scripts;
 mod crash;
 mod damage;
 mod log_cursors;

@@ -118,6 +118,10 @@ fn gap_in_the_log_stops_a_standalone_server_and_takes_the_vote_of_a_member() {
     let members = three_members("127.0.0.1", "127.0.0.1:");
     expect(&home, &members, 0, "");
     fs::remove_file(home.path().join("version-2/log.1")).unwrap();
+    expect(&home, &members, 0, "");
+    // Without its link, the file is lost.
+    fs::remove_dir_all(home.path().join("zab-links")).unwrap();
+    fs::remove_file(home.path().join("version-2/log.1")).unwrap();
     expect(&home, "", 3, "transactions in between are lost");
     expect(&home, &members, 0, "no vote");
 }

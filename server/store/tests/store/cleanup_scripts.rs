@@ -1,0 +1,282 @@
+//! Other programs delete the store's files, on a real file system.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+use store::offline::{Directories, Repair, Startup, plan_resync, predict_startup};
+use store::{Fingerprint, LogFollower, Options, OsDisk, Store};
+use tempfile::TempDir;
+use testkit::txns;
+use tree::DataTree;
+use zab::{Epoch, Epochs, Zxid};
+
+const KEEP_THREE: &str =
+    "for kind in log snapshot; do ls -t | grep \"^$kind\\.\" | tail -n +4 | xargs rm -f; done";
+const GREP_LOG: &str = "ls -t | grep log | tail -n +4 | xargs rm -f";
+const EVERYTHING: &str = "find .. -type f -delete";
+
+struct Fixture {
+    home: TempDir,
+    has_log_dir: bool,
+    store: Option<Store>,
+    tree: DataTree,
+    last: Zxid,
+}
+
+impl Fixture {
+    /// Returns a running store whose snapshot needs six log files.
+    fn new(has_log_dir: bool) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let last = Zxid::new(Epoch(1), 0);
+        let mut fixture = Self { home, has_log_dir, store: None, tree: DataTree::new(0), last };
+        fixture.start().unwrap();
+        fixture.store().save_epochs(Epochs { accepted: Epoch(1), current: Epoch(1) }).unwrap();
+        fixture.store().save_passwords(&"key".into()).unwrap();
+        fs::write(fixture.directories()[0].join("myid"), "1\n").unwrap();
+        fixture.write_files(2);
+        fixture.snapshot();
+        fixture.write_files(6);
+        assert_eq!(fixture.restore(), Vec::<PathBuf>::new());
+        fixture
+    }
+
+    fn directories(&self) -> [PathBuf; 2] {
+        ["data", if self.has_log_dir { "wal" } else { "data" }].map(|it| self.home.path().join(it))
+    }
+
+    fn in_log(&self, name: &str) -> PathBuf {
+        self.directories()[1].join(name)
+    }
+
+    fn store(&mut self) -> &mut Store {
+        self.store.as_mut().unwrap()
+    }
+
+    /// Starts again without closing the store, as after `kill -9`.
+    fn start(&mut self) -> store::Result<Zxid> {
+        self.store = None;
+        let [data, log] = self.directories();
+        let options = Options { segment_bytes: 8192, ..Options::default() };
+        let (store, found) = Store::open(Arc::new(OsDisk::open(&data, &log)?), options)?;
+        store.maintenance().prepare_segment()?;
+        (self.store, self.tree) = (Some(store), found.tree);
+        Ok(found.last)
+    }
+
+    fn assert_complete(&mut self) {
+        let digest = self.tree.digest();
+        assert_eq!(self.start().unwrap(), self.last);
+        assert_eq!(self.tree.digest(), digest);
+    }
+
+    fn write(&mut self) {
+        self.last = self.last.next();
+        let (zxid, payload) = (self.last, txns::create(&mut self.tree, self.last, 20));
+        self.store().append(zxid, &payload).unwrap();
+        self.store().sync().unwrap();
+    }
+
+    fn write_files(&mut self, count: usize) {
+        for _ in 0..count {
+            // `ls -t` needs different times, and the kernel's clock for files is coarse.
+            std::thread::sleep(std::time::Duration::from_millis(12));
+            self.store().roll().unwrap();
+            self.write();
+            self.store().maintenance().prepare_segment().unwrap();
+        }
+    }
+
+    fn snapshot(&mut self) {
+        let tree = self.tree.freeze();
+        self.store().begin_snapshot(tree).unwrap().write(&mut |_| {}).unwrap();
+    }
+
+    fn run(&self, script: &str) {
+        for directory in self.directories() {
+            let mut command = Command::new("sh");
+            command.args(["-c", script]).current_dir(directory.join("version-2"));
+            assert!(command.status().unwrap().success(), "{script}");
+        }
+    }
+
+    fn restore(&mut self) -> Vec<PathBuf> {
+        let found = self.store().maintenance().restore_deleted();
+        assert!(found.failure.is_none(), "{found:?}");
+        self.store().maintenance().add_missing_links().unwrap();
+        found.restored
+    }
+}
+
+fn names(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
+    let mut names =
+        Vec::from_iter(entries.map(|it| it.unwrap().file_name().into_string().unwrap()));
+    names.sort();
+    names
+}
+
+#[test]
+fn stopped_server_survives_scripts_that_keep_the_newest_three() {
+    for script in [KEEP_THREE, GREP_LOG] {
+        for has_log_dir in [false, true] {
+            let mut fixture = Fixture::new(has_log_dir);
+            // The second run meets the markers that a start without writes has renewed.
+            for _ in 0..3 {
+                fixture.store = None;
+                fixture.run(script);
+                assert!(!fixture.in_log("version-2/log.100000003").exists());
+                fixture.assert_complete();
+            }
+        }
+    }
+}
+
+#[test]
+fn deleted_marker_returns_unless_the_newest_log_is_gone_too() {
+    let mut fixture = Fixture::new(true);
+    fixture.run("rm -f zab-log");
+    fixture.assert_complete();
+    fixture.run("rm -f zab-log log.100000008");
+    assert!(fixture.start().is_err());
+    assert!(!fixture.in_log("version-2/zab-log").exists());
+}
+
+#[test]
+fn running_server_restores_its_files_and_continues() {
+    for script in [KEEP_THREE, GREP_LOG, "rm -f log.*", "rm -f snapshot.*", EVERYTHING] {
+        for has_log_dir in [false, true] {
+            let mut fixture = Fixture::new(has_log_dir);
+            fixture.run(script);
+            // This write may go to a file without a name.
+            fixture.write();
+            assert_ne!(fixture.restore(), Vec::<PathBuf>::new(), "{script}");
+            assert_eq!(fixture.restore(), Vec::<PathBuf>::new(), "{script}");
+            fixture.write();
+            let [data, log] = fixture.directories();
+            assert!(OsDisk::open(&data, &log).is_err(), "{script} has removed the lock");
+            assert_eq!(fs::read_to_string(data.join("myid")).unwrap(), "1\n");
+            let key = data.join("version-2/zab-session-key").metadata().unwrap();
+            assert_eq!(key.permissions().mode() & 0o777, 0o600);
+            // The restored files are protected like the originals.
+            fixture.store = None;
+            fixture.run("rm -f log.100000003 log.100000004");
+            fixture.assert_complete();
+            assert_eq!(fixture.store().epochs(), Epochs { accepted: Epoch(1), current: Epoch(1) });
+        }
+    }
+}
+
+#[test]
+fn restored_epochs_are_the_last_saved_ones() {
+    let mut fixture = Fixture::new(false);
+    let epochs = Epochs { accepted: Epoch(7), current: Epoch(1) };
+    fixture.store().save_epochs(epochs).unwrap();
+    fixture.store().forget_identity().unwrap();
+    fixture.run(EVERYTHING);
+    fixture.restore();
+    assert!(!fixture.in_log("version-2/zab-session-key").exists());
+    fixture.assert_complete();
+    assert_eq!(fixture.store().epochs(), epochs);
+}
+
+#[test]
+fn backup_stream_has_no_gap_after_everything_was_deleted() {
+    let mut fixture = Fixture::new(false);
+    let (files, from) = (fixture.store().maintenance(), Zxid::new(Epoch(1), 3));
+    let fingerprint: Fingerprint = LogFollower::fingerprint(&files, from).unwrap().unwrap();
+    let mut follower = LogFollower::open(&files, from, fingerprint, (fixture.last, 0)).unwrap();
+    fixture.run(EVERYTHING);
+    fixture.write();
+    fixture.restore();
+    fixture.write();
+    follower.read(fixture.last, usize::MAX).unwrap();
+    assert_eq!(follower.last(), fixture.last);
+}
+
+#[test]
+fn removed_or_replaced_directory_is_left_alone() {
+    let mut fixture = Fixture::new(false);
+    let directory = fixture.in_log("version-2");
+    fs::rename(&directory, fixture.in_log("old")).unwrap();
+    assert!(fixture.restore().is_empty() && !directory.exists());
+    fs::create_dir(&directory).unwrap();
+    assert!(fixture.restore().is_empty() && names(&directory).is_empty());
+    assert_eq!(fixture.start().unwrap(), Zxid::ZERO);
+    assert_eq!(names(&fixture.in_log("zab-links")), ["marker"]);
+}
+
+#[test]
+fn link_never_brings_back_the_end_of_the_log() {
+    for script in ["rm log.100000008", "rm log.*"] {
+        let mut fixture = Fixture::new(false);
+        fixture.store = None;
+        fixture.run(&format!("{script} 2> /dev/null; true"));
+        assert!(fixture.start().is_err(), "{script}");
+        assert!(!fixture.in_log("version-2/log.100000008").exists());
+    }
+}
+
+#[test]
+fn links_of_another_history_are_not_used() {
+    let (mut fixture, mut other) = (Fixture::new(false), Fixture::new(false));
+    other.store().truncate(Zxid::new(Epoch(1), 7)).unwrap();
+    let payload = txns::create(&mut DataTree::new(0), other.last, 99);
+    other.store().append(Zxid::new(Epoch(1), 8), &payload).unwrap();
+    other.store().sync().unwrap();
+    fixture.run("rm -f log.*");
+    let newest = "version-2/log.100000008";
+    fs::copy(other.in_log(newest), fixture.in_log(newest)).unwrap();
+    assert!(fixture.start().is_err());
+    assert!(!fixture.in_log("version-2/log.100000007").exists());
+}
+
+#[test]
+fn links_end_with_their_snapshot_or_history() {
+    let mut fixture = Fixture::new(false);
+    let links = fixture.in_log("zab-links");
+    fixture.store().truncate(Zxid::new(Epoch(1), 4)).unwrap();
+    assert_eq!(names(&links), ["100000003", "100000004", "marker"]);
+    (fixture.tree, fixture.last) = (fixture.store().reload().unwrap(), Zxid::new(Epoch(1), 4));
+    fixture.snapshot();
+    assert_eq!(names(&links), ["100000004", "marker"]);
+    // The older files are not needed, so their deletion is no error.
+    fixture.run("rm -f log.10000000[123] snapshot.0 snapshot.100000002");
+    assert!(fixture.restore().is_empty());
+    let tree = fixture.tree.freeze();
+    fixture.store().install_snapshot(Zxid::new(Epoch(1), 9), &tree).unwrap();
+    assert_eq!(names(&links), ["marker"]);
+    assert!(fixture.restore().is_empty());
+}
+
+#[test]
+fn links_are_inside_if_they_cannot_be_beside() {
+    let mut fixture = Fixture::new(false);
+    fixture.run("rm -r ../zab-links && touch ../zab-links");
+    fixture.assert_complete();
+    fixture.run("rm -f log.100000003");
+    fixture.assert_complete();
+    let [data, log] = fixture.directories();
+    assert_eq!(store::placement::unknown_files(&data, &log), Vec::<PathBuf>::new());
+}
+
+#[test]
+fn offline_commands_see_what_a_start_would_restore() {
+    let mut fixture = Fixture::new(true);
+    fixture.store = None;
+    fixture.run(KEEP_THREE);
+    let [data, log] = fixture.directories();
+    let (directories, before) =
+        (Directories::configured(&data, Some(&log)), names(&log.join("version-2")));
+    let startup = predict_startup(&directories).unwrap();
+    assert!(matches!(&startup, Startup::Loads(it) if it.last == fixture.last), "{startup:?}");
+    assert_eq!(names(&log.join("version-2")), before);
+    let plan = plan_resync(&directories).unwrap();
+    let mut repair = Repair::start(&directories, &plan, "").unwrap();
+    while repair.advance().unwrap() {}
+    drop(repair);
+    assert_eq!(fixture.start().unwrap(), Zxid::ZERO);
+    assert!(log.join("version-2/damaged-1.log.100000003").exists());
+}
