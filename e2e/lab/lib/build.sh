@@ -5,17 +5,19 @@
 prebuilt_packages=(kubernetes-{server,node,client}"=1.34.3" "kubernetes-helm=3.19.0" "etcd=3.4.16" "coredns=1.8.4")
 kubernetes_binaries=(kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet kubectl)
 
-pinned_version() { awk -v module="$1" '$1 == module { print $2; exit }' "$lab_dir/components/go.mod"; }
+pinned_version() { awk -v module="$1" '$1 == module { print $2; exit }' "$lab_dir/${2:-components}/go.mod"; } # MODULE [DIRECTORY]
 kubernetes_version=$(pinned_version k8s.io/kubernetes)
 helm_version=$(pinned_version helm.sh/helm/v3)
+newest_kubernetes=$(pinned_version k8s.io/kubernetes newest)
 
 # The Kubernetes that runs instead of the pinned one. The chart's kubeVersion defines the oldest supported version.
 chosen_kubernetes=${ZAB_LAB_KUBERNETES:-}
 if [[ $chosen_kubernetes == oldest ]]; then
   chosen_kubernetes=$(sed -En 's/^kubeVersion: ">=(1\.[0-9]+).*/\1/p' "$repository_dir/charts/zab-operator/Chart.yaml")
 fi
+[[ $chosen_kubernetes != newest ]] || chosen_kubernetes=${newest_kubernetes#v}
 [[ -z ${ZAB_LAB_KUBERNETES:-} || $chosen_kubernetes =~ ^1\.[0-9]+(\.[0-9]+)?$ ]] ||
-  fail "ZAB_LAB_KUBERNETES is '$ZAB_LAB_KUBERNETES'; expected 'oldest' or a version such as 1.32 or 1.32.3"
+  fail "ZAB_LAB_KUBERNETES is '$ZAB_LAB_KUBERNETES'; expected 'oldest', 'newest' or a version such as 1.32 or 1.32.3"
 
 # Without these flags the components report v0.0.0, and Helm rejects charts that require a Kubernetes version.
 kubernetes_flags() {
@@ -157,15 +159,21 @@ install_chosen_kubernetes() {
     touch "$target"
     return
   fi
-  command -v micromamba > /dev/null ||
-    fail "ZAB_LAB_KUBERNETES needs micromamba on the PATH, because the lab compiles only Kubernetes $kubernetes_version"
   partial=$target.partial
   rm -rf "$partial"
   mkdir -p "$partial"
-  with_progress "installing Kubernetes $chosen_kubernetes from conda-forge" "$cache_dir/log/micromamba.log" \
-    install_from_conda "$partial/conda" kubernetes-{server,node,client}"=$chosen_kubernetes"
-  for binary in "${kubernetes_binaries[@]}"; do mv "$partial/conda/bin/$binary" "$partial"; done
-  rm -rf "$partial/conda"
+  if [[ v$chosen_kubernetes == "$newest_kubernetes" ]]; then
+    compiles_kubernetes=yes with_progress "compiling Kubernetes $chosen_kubernetes" "$cache_dir/log/kube.log" \
+      go_build "$lab_dir/newest" "$partial/kube" "$(kubernetes_version=$newest_kubernetes kubernetes_flags)" .
+    for binary in "${kubernetes_binaries[@]}"; do ln -s kube "$partial/$binary"; done
+  else
+    command -v micromamba > /dev/null ||
+      fail "Kubernetes $chosen_kubernetes needs micromamba on the PATH, because the lab compiles only $kubernetes_version and $newest_kubernetes"
+    with_progress "installing Kubernetes $chosen_kubernetes from conda-forge" "$cache_dir/log/micromamba.log" \
+      install_from_conda "$partial/conda" kubernetes-{server,node,client}"=$chosen_kubernetes"
+    for binary in "${kubernetes_binaries[@]}"; do mv "$partial/conda/bin/$binary" "$partial"; done
+    rm -rf "$partial/conda"
+  fi
   ln "$(components_dir)"/{helm,etcd,coredns} "$partial"
   mv "$partial" "$target"
 }

@@ -75,6 +75,8 @@ clusterDNS: [$dns_service]
 clusterDomain: cluster.local
 resolvConf: /run/lab/etc/resolv.conf
 failSwapOn: false
+# From Kubernetes 1.35 on, the kubelet refuses a host with cgroup v1 by default.
+failCgroupV1: false
 oomScoreAdj: 0
 makeIPTablesUtilChains: false
 maxOpenFiles: $open_files_max

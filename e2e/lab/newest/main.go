@@ -1,0 +1,1 @@
+../components/kube/main.go
