@@ -52,9 +52,9 @@ mod side_effects;
 
 pub mod running_jvm;
 
-pub(crate) mod unrelated_members;
-
 mod startup_members;
+
+pub(crate) mod unrelated_members;
 
 pub(crate) mod effective;
 
@@ -79,6 +79,7 @@ pub use auth::{AuthConfig, QuorumSasl};
 pub use directives::StartupDirectives;
 pub use ensemble::EnsembleConfig;
 pub use error::Error;
+pub(crate) use error::Location;
 pub use features::Features;
 pub use host::{MemoryLimit, MemorySource};
 pub use key_docs::key_table;

@@ -5,12 +5,15 @@
 //! that is [`replica::shard::Limits`], and learners apply the same limits to their own clients.
 
 mod loopback;
+pub mod member_choice;
+mod repair_choice;
+
+mod member_check;
 pub(crate) mod recovery;
 
 mod data_check;
 
 pub mod inspection;
-pub mod member_choice;
 mod members_file;
 pub mod reconfigured;
 pub(crate) mod replica_setup;
@@ -274,10 +277,12 @@ async fn load(
     id: ServerId,
     monitor: &Monitor,
 ) -> anyhow::Result<(Rc<Config>, store::Store, store::Recovered)> {
-    let loaded = recover(&config, id, identity::initialize(&config.process, environment)).await?;
+    let loaded = recover(&config, id, environment).await?;
     monitor.loaded(startup(&loaded.1));
     let config = standby::wait_for_start(config, environment, id, &loaded, monitor).await?;
-    Ok((config, loaded.0, loaded.1))
+    let (config, (mut store, mut recovered)) = (Rc::unwrap_or_clone(config), loaded);
+    let config = member_check::check(config, id, environment, &mut store, &mut recovered).await?;
+    Ok((Rc::new(config), store, recovered))
 }
 
 /// Loads the ensemble id. A standby follows another ensemble than the one that the operator names.

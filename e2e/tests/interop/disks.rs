@@ -3,6 +3,8 @@
 
 mod fixture;
 
+mod grown;
+mod lost_files;
 mod mixed;
 mod remedies;
 mod table;

@@ -295,6 +295,12 @@ pub(crate) const SOURCED_DIRECTORY: &str = "ZAB_SOURCED_DIRECTORY";
 /// The variable by which a compatible image says which `ZOO_` variables it reads.
 pub(crate) const COMPATIBLE_IMAGE: &str = "ZAB_COMPATIBLE_IMAGE";
 
+/// The variable that answers a refusal of the stored members, like `--use-members`.
+pub(crate) const USE_MEMBERS: &str = "ZAB_USE_MEMBERS";
+
+/// The variable that accepts one of the repairs that a refusal has named.
+pub(crate) const REPAIR: &str = "ZAB_REPAIR";
+
 /// The `ZAB_` environment variables that do not correspond to a key of `zoo.cfg`.
 pub(crate) const OTHER_VARIABLES: &[&str] = &[
     "ZAB_INITIALIZE_FILE",
@@ -311,6 +317,8 @@ pub(crate) const OTHER_VARIABLES: &[&str] = &[
     "ZAB_BUILD_DATE",
     SOURCED_DIRECTORY,
     COMPATIBLE_IMAGE,
+    USE_MEMBERS,
+    REPAIR,
 ];
 
 /// Returns the keys of this table and of [`security_keys`].

@@ -9,9 +9,9 @@ use zab::{
     ServerId, Zxid,
 };
 
+use super::dynamic_file;
 use super::error::{Error, Location};
 use super::load::Config;
-use super::{dynamic_file, unrelated_members};
 
 /// The membership with which a member of an ensemble starts.
 #[derive(Clone, Debug)]
@@ -30,8 +30,8 @@ impl StartupMembers {
     /// same version.
     ///
     /// # Errors
-    /// If damaged files would make a member of an ensemble run standalone, if a fixed member list
-    /// is older than the data, or if the data lists the members of another ensemble.
+    /// If damaged files would make a member of an ensemble run standalone, or if a fixed member
+    /// list is older than the data.
     ///
     /// # Panics
     /// If the files have no line for `id`, which [`Config::adopt`] rules out.
@@ -61,9 +61,6 @@ impl StartupMembers {
             Some(_) => dynamic_members(config, files, recovered),
             None => fixed_members(config, files.configuration(), recovered)?,
         };
-        if let Ok(newest) = Members::read(&configurations.newest().text) {
-            unrelated_members::check(config, files, &newest, recovered)?;
-        }
         let line = |configuration: &Configuration| {
             let members = Members::read(&configuration.text).ok()?;
             members.servers().get(&id).cloned()
@@ -153,19 +150,29 @@ fn standby_members(files: &Members) -> Configuration {
     members.expect("the voters and groups are those of a valid list").configuration()
 }
 
-/// Returns the members for a server with `reconfigEnabled`.
+/// Returns the newest known members, or `None` if the list in the files replaces them.
 ///
-/// The newest version wins, with one exception: a list without a version replaces stored members
-/// that no reconfiguration has changed. Container images generate such a list at every start. The
-/// operator does not depend on this, because it changes addresses with `reconfig`.
-fn dynamic_members(config: &Config, files: &Members, recovered: &Recovered) -> Configurations {
+/// A list without a version replaces stored members that no reconfiguration has changed. Container
+/// images generate such a list at every start. The operator does not depend on this, because it
+/// changes addresses with `reconfig`.
+pub(super) fn kept_members(
+    config: &Config,
+    files: &Members,
+    recovered: &Recovered,
+) -> Option<Configurations> {
     let known = known_members(files.configuration(), recovered);
     // The first leader gives the initial list a version with counter 0, which no transaction has.
     let was_reconfigured =
         [&known.current, known.newest()].iter().any(|it| it.version.counter() > 0);
     let differs = Members::read(&known.newest().text)
         .is_ok_and(|it| it.dynamic_file_text() != files.dynamic_file_text());
-    if files.version() > Zxid::ZERO || config.directives.is_some() || was_reconfigured || !differs {
+    (files.version() > Zxid::ZERO || config.directives.is_some() || was_reconfigured || !differs)
+        .then_some(known)
+}
+
+/// Returns the members for a server with `reconfigEnabled`.
+fn dynamic_members(config: &Config, files: &Members, recovered: &Recovered) -> Configurations {
+    if let Some(known) = kept_members(config, files, recovered) {
         return known;
     }
     tracing::warn!(

@@ -1,7 +1,7 @@
-//! Keeps a copy of the data from using the addresses of its original ensemble.
+//! Compares the stored members with those in the configuration, by their text.
 //!
 //! The stored members override those in the configuration. If the two lists share no address, the
-//! data is probably a copy, unless this server has followed its ensemble to the new addresses.
+//! data may be a copy, unless this server has followed its ensemble to the new addresses.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,8 +13,8 @@ use membership::{HostPort, Members};
 use store::Recovered;
 use store::placement::{INCARNATION, OUTDATED_MEMBERS, VERSION_DIR};
 
-use super::error::{Error, Location};
 use super::load::Config;
+use super::startup_members::kept_members;
 
 /// Returns the quorum and election addresses in a comparable form. A wildcard names no server.
 fn addresses(members: &Members, form: fn(HostPort) -> HostPort) -> BTreeSet<String> {
@@ -40,38 +40,27 @@ pub(crate) fn accept(data_dir: &Path, listed: &Members) -> io::Result<()> {
     store::volume::replace(&path, listed.dynamic_file_text().as_bytes(), None)
 }
 
-/// Fails if the data, whose newest members are `stored`, may be a copy from another ensemble.
-pub(super) fn check(
-    config: &Config,
-    listed: &Members,
-    stored: &Members,
-    recovered: &Recovered,
-) -> Result<(), Error> {
-    let directory = config.process.data_dir.join(VERSION_DIR);
-    let accepted = fs::read(directory.join(OUTDATED_MEMBERS)).unwrap_or_default();
-    let is_accepted =
-        Members::read(&accepted).is_ok_and(|it| !are_disjoint([listed, &it], |it| it));
+/// Whether [`accept`] has recorded a list that shares an address with `listed`.
+pub(crate) fn is_accepted(data_dir: &Path, listed: &Members) -> bool {
+    let accepted = fs::read(data_dir.join(VERSION_DIR).join(OUTDATED_MEMBERS)).unwrap_or_default();
+    Members::read(&accepted).is_ok_and(|it| !are_disjoint([listed, &it], |it| it))
+}
+
+/// Returns the stored members that the server would use, if they may be those of another ensemble.
+pub(crate) fn find(config: &Config, listed: &Members, recovered: &Recovered) -> Option<Members> {
+    let stored = Members::read(&kept_members(config, listed, recovered)?.newest().text).ok()?;
+    let data_dir = &config.process.data_dir;
+    let directory = data_dir.join(VERSION_DIR);
     // Earlier releases accept no list. A file that is older than the change shows that the data was
     // not copied afterwards, unless the whole disk was cloned to another host.
     let changed_ms = recovered.tree.get(tree::path::CONFIG).map_or(0, |it| it.stat().mtime_ms);
     let file_ms = |it: fs::Metadata| it.ctime() * 1000 + it.ctime_nsec() / 1_000_000;
     let was_here = directory.join(INCARNATION).metadata().is_ok_and(|it| file_ms(it) < changed_ms)
-        && !are_disjoint([listed, stored], |it| HostPort { port: 0, ..it });
+        && !are_disjoint([listed, &stored], |it| HostPort { port: 0, ..it });
     // A server that has lost its data keeps the list in the configuration.
     let is_lost = !recovered.trusted && recovered.report.quarantined.is_none();
-    if !are_unrelated(config, stored) || is_accepted || was_here || is_lost {
-        return Ok(());
-    }
-    let file = std::path::absolute(&config.process.file).unwrap_or_default();
-    let (file, lines) = (file.display(), stored.dynamic_file_text().replace('\n', " "));
-    let problem = format!(
-        "server.N: no address in this list is among the members that are stored with the data \
-         ({lines}). The data may be a copy, and this server would join the original ensemble. To \
-         start a separate ensemble with the list in this file, run `zab-server --use-members=file \
-         {file}` on each server that has the data. To join the stored members, run `zab-server \
-         --use-members=stored {file}`"
-    );
-    Err(Error::new(Location::File(config.members_file().to_owned()), problem))
+    let is_exempt = is_accepted(data_dir, listed) || was_here || is_lost;
+    (are_unrelated(config, &stored) && !is_exempt).then_some(stored)
 }
 
 #[cfg(test)]

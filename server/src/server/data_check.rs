@@ -1,6 +1,7 @@
 //! Predicts for `--check` whether a start would accept the data. It runs the start's own recovery,
 //! on a disk that keeps every change in memory.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -10,10 +11,16 @@ use store::{Error, Options, OsDisk, Store};
 use zab::ServerId;
 
 use super::recovery::warn_of_full_tree;
+use super::{member_check, repair_choice};
+use crate::config::keys::REPAIR;
 use crate::config::{Config, StartupMembers};
 use crate::runtime::random::random_u64;
 
-pub(super) fn check(config: &Config, id: ServerId) -> Result<()> {
+pub(super) async fn check(
+    config: &Config,
+    id: ServerId,
+    environment: &BTreeMap<String, String>,
+) -> Result<()> {
     let process = &config.process;
     OsDisk::predict_writable(&process.data_dir)?;
     OsDisk::predict_writable(&process.data_log_dir)?;
@@ -29,7 +36,9 @@ pub(super) fn check(config: &Config, id: ServerId) -> Result<()> {
     let open = || Store::open(overlay()?, options);
     // Files that a running server appends to, creates or purges can look damaged. Only real damage
     // is in the same place when the files are read again.
-    let (store, recovered) = match open().or_else(|first| open().map_err(|next| [first, next])) {
+    let (mut store, mut recovered) = match open()
+        .or_else(|first| open().map_err(|next| [first, next]))
+    {
         Ok(opened) => opened,
         Err([first, next]) if place(&next).is_none() || place(&first) != place(&next) => {
             tracing::info!("the newest data is not checked, because a server is writing it");
@@ -38,7 +47,13 @@ pub(super) fn check(config: &Config, id: ServerId) -> Result<()> {
         // A member may start without its damaged files.
         Err(_) => {
             let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
-            shell::open_store(overlay()?, options, id, file.as_ref(), config.codec())?
+            let open = |disk| shell::open_store(disk, options, id, file.as_ref(), config.codec());
+            open(overlay()?).or_else(|error| {
+                let accepted = environment.get(REPAIR).map_or("", String::as_str);
+                let plan = repair_choice::choose(config, id, accepted, error)?;
+                tracing::warn!("a start would repair the files, as {REPAIR}={accepted} allows");
+                open(plan.disk())
+            })?
         }
     };
     match &recovered.report.quarantined {
@@ -49,7 +64,8 @@ pub(super) fn check(config: &Config, id: ServerId) -> Result<()> {
         None => store.check_promise()?,
     }
     warn_of_full_tree(&recovered.tree, process.memory.tree_bytes as u64);
-    StartupMembers::predict(config, id, &recovered)?;
+    let config = member_check::check(config.clone(), id, environment, &mut store, &mut recovered);
+    StartupMembers::predict(&config.await?, id, &recovered)?;
     Ok(())
 }
 

@@ -64,7 +64,7 @@ pub async fn check(mut config: Config, environment: &BTreeMap<String, String>) -
             member.addresses[0].host
         );
     }
-    super::data_check::check(&config, id)
+    super::data_check::check(&config, id, environment).await
 }
 
 /// Sends a four-letter word to the running server, and returns the line that has the `start`.

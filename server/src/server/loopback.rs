@@ -60,6 +60,6 @@ async fn addresses(member: &Member) -> Vec<IpAddr> {
 }
 
 /// Whether this machine has `address`. Binding a socket sends nothing.
-fn is_local(address: &IpAddr) -> bool {
+pub(super) fn is_local(address: &IpAddr) -> bool {
     address.is_loopback() || UdpSocket::bind((*address, 0)).is_ok()
 }

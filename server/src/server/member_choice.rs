@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use membership::Members;
-use store::{Options, OsDisk, SavedMembers, Store};
+use store::{Options, OsDisk, Recovered, SavedMembers, Store};
 
 use crate::config::{Config, unrelated_members};
 use crate::core_loop::wall_ms;
@@ -37,7 +37,8 @@ pub fn apply(choice: Choice, file: &Path, variables: &BTreeMap<String, String>) 
         hash_seed: random_u64(),
         ..Options::default()
     };
-    let (mut store, recovered) = Store::open(Arc::new(OsDisk::open(data_dir, log_dir)?), options)?;
+    let disk = Arc::new(OsDisk::open(data_dir, log_dir)?);
+    let (mut store, mut recovered) = Store::open(disk, options)?;
     let known = shell::known_members(listed.configuration(), &recovered);
     let stored = Members::read(&known.newest().text)?;
     if !unrelated_members::are_unrelated(&config, &stored) {
@@ -45,14 +46,23 @@ pub fn apply(choice: Choice, file: &Path, variables: &BTreeMap<String, String>) 
     }
     let chosen = match choice {
         Choice::Stored => unrelated_members::accept(data_dir, listed).map(|()| stored)?,
-        Choice::File => {
-            // With the original's id, the copy would write to the original's backup archive.
-            store.forget_identity()?;
-            // The log still has the stored list, so only a higher version replaces it.
-            let members = listed.clone().with_version(stored.version().next());
-            let current = members.configuration().text;
-            store.save_members(&SavedMembers { current, next: None }).map(|()| members)?
-        }
+        Choice::File => use_list(listed, &stored, &mut store, &mut recovered)?,
     };
     Ok(format!("The server will start with these members:\n{}", chosen.dynamic_file_text()))
+}
+
+/// Makes the data that of a separate ensemble with the members `listed`, and returns them.
+pub(super) fn use_list(
+    listed: &Members,
+    stored: &Members,
+    store: &mut Store,
+    recovered: &mut Recovered,
+) -> store::Result<Members> {
+    // With the original's id, the copy would write to the original's backup archive.
+    store.forget_identity()?;
+    recovered.passwords = None;
+    // The log still has the stored list, so only a higher version replaces it.
+    let members = listed.clone().with_version(stored.version().next());
+    let saved = SavedMembers { current: members.configuration().text, next: None };
+    store.save_members(recovered.members.insert(saved)).map(|()| members)
 }

@@ -1,5 +1,6 @@
 //! Loads the data directories at startup, and logs anything that needs an administrator.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -8,9 +9,11 @@ use store::volume::{self, Incarnation};
 use store::{ADVICE, OsDisk, Store};
 use zab::ServerId;
 
+use super::repair_choice;
 use crate::admin::staged_restore;
 use crate::config::Config;
-use crate::config::identity::Initialize;
+use crate::config::identity::{self, Initialize};
+use crate::config::keys::REPAIR;
 use crate::core_loop::wall_ms;
 use crate::monitoring::status::Startup;
 use crate::runtime::prefault;
@@ -20,8 +23,10 @@ use crate::runtime::random::random_u64;
 pub(crate) async fn recover(
     config: &Config,
     id: ServerId,
-    initialize: Initialize,
+    environment: &BTreeMap<String, String>,
 ) -> anyhow::Result<(Store, store::Recovered)> {
+    let initialize = identity::initialize(&config.process, environment);
+    let repair = environment.get(REPAIR).cloned().unwrap_or_default();
     let bytes_max = config.process.memory.tree_bytes as u64;
     let config = config.clone();
     let start = Instant::now();
@@ -29,7 +34,7 @@ pub(crate) async fn recover(
     std::thread::Builder::new()
         .name("recovery".to_owned())
         // The receiver is gone only if the server is stopping.
-        .spawn(move || drop(done.send(open_store(&config, id, &initialize))))
+        .spawn(move || drop(done.send(open_store(&config, id, &initialize, &repair))))
         .context("failed to start the recovery thread")?;
     let (store, recovered) = opened.await.context("the recovery thread exited unexpectedly")??;
     tracing::info!(
@@ -103,6 +108,7 @@ fn open_store(
     config: &Config,
     id: ServerId,
     initialize: &Initialize,
+    repair: &str,
 ) -> anyhow::Result<(Store, store::Recovered)> {
     let process = &config.process;
     let files = store::placement::unknown_files(&process.data_dir, &process.data_log_dir);
@@ -144,7 +150,13 @@ fn open_store(
     };
     let file = config.ensemble.members.as_ref().map(membership::Members::configuration);
     let open = || shell::open_store(disk, options, id, file.as_ref(), config.codec());
-    let mut opened = prefault::during(process.memory.limit.bytes, open)?;
+    let mut opened = match prefault::during(process.memory.limit.bytes, open) {
+        Ok(opened) => opened,
+        Err(error) => {
+            repair_choice::run(config, &repair_choice::choose(config, id, repair, error)?, repair)?;
+            return open_store(config, id, initialize, "");
+        }
+    };
     opened.0.set_compression(process.snapshot_compression);
     initialize.remove_marker().context(
         "failed to remove the marker file that allows starting with an empty data directory",

@@ -7,6 +7,7 @@
 //! dataDir/version-2/currentEpoch         the last epoch whose history the server adopted
 //! dataDir/version-2/zab-ensemble         the ensemble id, once there is one
 //! dataDir/version-2/zab-members          the membership, once it has changed
+//! dataDir/version-2/zab-former-members   the membership before `--forget-ensemble`
 //! dataDir/version-2/zab-session-key      the key and the mode of session passwords
 //! dataDir/version-2/zab-standby          whether a standby follows, is detached or is promoted
 //! dataLogDir/version-2/log.<zxid>        transactions, starting with that one

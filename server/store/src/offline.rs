@@ -26,7 +26,7 @@ mod backups;
 mod repair;
 
 pub use backups::Backups;
-pub use directories::{Directories, FileKind, HistoryFile};
+pub use directories::{Directories, FileKind, HistoryFile, former_members};
 pub use draft::{history_files, overlay};
 pub use log_scan::{LogItem, LogScan};
 pub use loss::Loss;

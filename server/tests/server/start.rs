@@ -5,6 +5,8 @@ mod harness;
 mod releases;
 mod tls_fixture;
 
+mod stored_members;
+
 mod admin_server;
 mod damage;
 mod dns;
@@ -27,4 +29,5 @@ mod unwritable_config;
 mod check_data;
 mod check_side_effects;
 mod log_files;
+mod missing_volume;
 mod newer_tls_keys;

@@ -52,6 +52,9 @@ pub const INCARNATION: &str = "zab-incarnation";
 /// belongs to the same ensemble.
 pub const OUTDATED_MEMBERS: &str = "zab-outdated-members";
 
+/// The name that `--forget-ensemble` gives to the file with the stored members.
+pub(crate) const FORMER_MEMBERS: &str = "zab-former-members";
+
 /// The file that names the last pod in which the data was known not to be an old copy.
 pub const CHECKED: &str = "zab-checked";
 
@@ -78,6 +81,7 @@ const NAMES: &[&str] = &[
     RESTORED,
     INCARNATION,
     OUTDATED_MEMBERS,
+    FORMER_MEMBERS,
     CHECKED,
     OWNER,
     LOCK_NAME,

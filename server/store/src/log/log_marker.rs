@@ -74,8 +74,7 @@ fn wrong_directory_error(files: &Files, last: Zxid) -> Error {
             "this is not the log directory that this server wrote to, because it has no {MARKER} \
              file. The history would end with {last}, and all later transactions would be lost. \
              Set dataLogDir to the correct directory. If you moved the log, also move {MARKER} \
-             and {}. If the log is lost and the other servers have all data, run \
-             `zab repair zoo.cfg --resync` so that this server resyncs from the leader",
+             and {}. If the log is lost, the server needs a repair",
             epoch_boundary::NAME_PATTERN
         ),
     }
@@ -87,9 +86,7 @@ fn stale_log_error(files: &Files, newest: Zxid, base: Zxid) -> Error {
         what: format!(
             "the log ends before the snapshot of {base}, so it is an older copy or belongs to \
              another server, and the transactions after the snapshot are missing. Restore the \
-             correct log, or run `zab repair zoo.cfg --resync` so that this server resyncs from \
-             the leader. If no other server has the transactions and you accept the loss, run \
-             `zab repair zoo.cfg --truncate`"
+             correct log, or repair the server"
         ),
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use zab::Zxid;
 
 use crate::backup::snapshot_export::open_read_only;
-use crate::directories::placement::{self, LOCK_NAME, OWNER, VERSION_DIR};
+use crate::directories::placement::{self, FORMER_MEMBERS, LOCK_NAME, OWNER, VERSION_DIR};
 use crate::directories::volume;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
@@ -16,6 +16,7 @@ use crate::log::segment;
 use crate::log::stray_logs::names;
 use crate::recovery::quarantine;
 use crate::set_aside::is_set_aside;
+use crate::small_files::members_file::{self, SavedMembers};
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
 
@@ -125,6 +126,17 @@ impl Directories {
         Ok(self.list()?.is_empty())
     }
 
+    /// Returns a number that changes whenever a server starts or logs a transaction. Snapshots do
+    /// not count, because a start that fails may write the first one.
+    ///
+    /// # Errors
+    /// `Io` if a directory cannot be read.
+    pub fn fingerprint(&self) -> Result<u32> {
+        let files = self.list()?.into_iter().filter(|it| snapshot_file::zxid_of(&it.0.1).is_none());
+        let times = files.filter_map(|(_, (_, time))| time?.duration_since(UNIX_EPOCH).ok());
+        Ok(times.map(|it| it.as_nanos()).sum::<u128>() as u32)
+    }
+
     pub(super) fn key(&self, dir: Dir, name: &str) -> Key {
         (if dir == Dir::Log && self.data == self.log { Dir::Data } else { dir }, name.to_owned())
     }
@@ -161,6 +173,12 @@ impl Directories {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the members that the server had when it last forgot its ensemble, if they are readable.
+#[must_use]
+pub fn former_members(data_dir: &Path) -> Option<SavedMembers> {
+    members_file::parse(&fs::read(data_dir.join(VERSION_DIR).join(FORMER_MEMBERS)).ok()?)
 }
 
 /// Returns the value of `dataDir` or `dataLogDir` that leads to `directory`, if there is one.

@@ -3,16 +3,20 @@
 //! The plan follows the server's own errors: it runs recovery on a draft, removes the cause of the
 //! error from the draft, and repeats until the server would start.
 
+use std::sync::Arc;
+
 use zab::{Epoch, Epochs, Zxid};
 
-use super::directories::{Directories, FileKind, Listing};
+use super::directories::{Directories, FileKind};
 use super::draft::Draft;
 use super::log_scan::{LogItem, LogScan};
 use super::loss::Loss;
 use super::step::{NewFile, Records, Step};
 use super::verify::{Loaded, check_file, check_replaceable, is_member, load};
-use crate::directories::placement::{OWNER, QUARANTINE_PENDING, QUARANTINED, RESTORED};
-use crate::disk::Dir;
+use crate::directories::placement::{
+    FORMER_MEMBERS, OWNER, QUARANTINE_PENDING, QUARANTINED, RESTORED,
+};
+use crate::disk::{Dir, Disk};
 use crate::error::Error;
 use crate::files::Files;
 use crate::log::epoch_boundary::{self, EpochBoundary};
@@ -41,8 +45,16 @@ pub struct Plan {
     pub undoes_quarantine: bool,
     /// The state in which the server starts afterwards.
     pub result: Loaded,
-    /// The files that the plan is based on.
-    pub(super) existing: Listing,
+    /// The files before and after the repair.
+    pub(super) draft: Draft,
+}
+
+impl Plan {
+    /// Returns a disk with the repaired files, which keeps every change in memory.
+    #[must_use]
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        self.draft.disk()
+    }
 }
 
 /// The reason why there is no plan.
@@ -133,8 +145,8 @@ pub fn plan_forget(directories: &Directories) -> Result<Plan> {
     if let Err(error @ Error::Io { .. }) = draft.undo_quarantine() {
         return Err(error.into());
     }
-    let ties =
-        [ACCEPTED, ensemble_file::NAME, members_file::NAME, passwords_file::NAME, OWNER, RESTORED];
+    draft.rename(&(Dir::Data, members_file::NAME.to_owned()), FORMER_MEMBERS);
+    let ties = [ACCEPTED, ensemble_file::NAME, passwords_file::NAME, OWNER, RESTORED];
     draft.remove_all(|name| ties.contains(&name));
     quarantine(draft, NewFile::ForgetNote);
     planner.finish(lacks_log)
@@ -234,37 +246,42 @@ impl Planner {
             return Err(PlanError::NeedsLogDirectory);
         }
         let result = load(self.draft.disk())?;
-        let (problems, existing) = (self.problems, self.draft.existing);
+        let Self { problems, draft, .. } = self;
         let (loss, is_risky, undoes_quarantine) = (None, false, false);
-        Ok(Plan { problems, steps, loss, is_risky, undoes_quarantine, result, existing })
+        Ok(Plan { problems, steps, loss, is_risky, undoes_quarantine, result, draft })
     }
 
     /// Makes the snapshots and the log recoverable, and returns the last zxid.
     fn repair_history(&mut self) -> Result<Zxid> {
         let history = loop {
             match recovery::recover(&self.draft.files(), 0, 0) {
-                Ok(Some(history)) => break history,
-                Ok(None) => return Ok(Zxid::ZERO),
+                Ok(history) => break history,
                 Err(error) => self.remove_cause(error)?,
             }
         };
-        let (base, is_replaced) = (history.report.snapshot, history.report.log_replaced);
+        let (base, last, is_replaced) =
+            history.as_ref().map_or((Zxid::ZERO, Zxid::ZERO, false), |it| {
+                (it.report.snapshot, it.last, it.report.log_replaced)
+            });
         if !self.has_loss
-            && let Err(error) =
-                log_marker::check(&self.draft.files(), base, history.last, is_replaced)
+            && let Err(error) = log_marker::check(&self.draft.files(), base, last, is_replaced)
         {
             self.record(error)?;
             self.has_loss = true;
         }
         if self.has_loss {
+            if !self.draft.has(Dir::Log, log_marker::MARKER) {
+                // The server may start in another container, which lacks the new marker too.
+                self.draft.remove(Dir::Data, log_marker::MARKER_REQUIRED);
+            }
             self.draft.write(NewFile::EmptyMarker);
             if is_replaced {
                 // The server would delete this log, which ends before the snapshot.
                 self.remove_logs(|_| true);
             }
         }
-        self.remove_unneeded_damage(&history)?;
-        Ok(history.last)
+        history.map_or(Ok(()), |it| self.remove_unneeded_damage(&it))?;
+        Ok(last)
     }
 
     /// Changes the draft so that recovery gets past `error`.

@@ -43,7 +43,7 @@ impl Repair {
     pub fn start(directories: &Directories, plan: &Plan, description: &str) -> Result<Self> {
         let locks = lock(directories)?;
         let data = directories.path(Dir::Data);
-        if directories.list()? != plan.existing {
+        if directories.list()? != plan.draft.existing {
             let what = "the files have changed since the plan was made. Stop the server, and run \
                         the command again";
             return Err(Error::Refused { path: data.to_owned(), what: what.to_owned() });

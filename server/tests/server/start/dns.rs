@@ -13,6 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::harness::{Server, enter_network_namespace, exchange, start_three, wait_for};
+use super::stored_members::{self, Form::Plain, Outcome};
 
 /// Points the system's resolver at the test. An unanswered lookup takes 150 s, which is longer than
 /// any wait of a test.
@@ -173,5 +174,24 @@ fn member_starts_although_one_of_its_addresses_does_not_resolve() {
         let _servers =
             start_three(home.path(), |_| format!("multiAddress.enabled=true\n{members}"));
         wait_for_leader(&[1, 2, 3]);
+    }
+}
+
+#[test]
+#[ignore = "needs namespaces for its DNS server; the stage namespaces runs it"]
+fn check_of_the_stored_members_waits_for_slow_lookups_but_not_for_hanging_ones() {
+    if !enter_network_namespace(USE_TEST_DNS) {
+        return;
+    }
+    let dns = Dns::start(Mode::Healthy);
+    for (mode, stored, outcome) in [
+        (Mode::Slow, "127.0.0.1N:2888:3888", Outcome::Starts),
+        (Mode::Slow, "127.0.0.2N:2888:3888", Outcome::Refuses("ZAB_USE_MEMBERS=file")),
+        (Mode::Failing, "127.0.0.1N:2888:3888", Outcome::Warns(None)),
+        (Mode::Silent, "127.0.0.1N:2888:3888", Outcome::Warns(None)),
+    ] {
+        *dns.mode.lock() = mode;
+        let case = (stored, "zkN.test:2888:3888", Plain, outcome);
+        stored_members::run(case, || *dns.mode.lock() = Mode::Healthy);
     }
 }

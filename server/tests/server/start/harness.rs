@@ -149,6 +149,12 @@ pub(crate) fn three_members(host: &str, client_host: &str) -> String {
     lines
 }
 
+/// Returns the first text in backticks that begins with `start`.
+#[track_caller]
+pub(crate) fn quoted<'a>(message: &'a str, start: &str) -> &'a str {
+    message.split('`').find(|it| it.starts_with(start)).expect(message)
+}
+
 pub(crate) fn start_three(home: &Path, lines: impl Fn(u64) -> String) -> Vec<Server> {
     (1..=3).map(|id| Server::start(home, &format!("{id}"), Some(id), &lines(id))).collect()
 }

@@ -1,0 +1,98 @@
+//! Names the repairs that let a server start after it has lost files, and runs the one that
+//! [`REPAIR`] accepts. A container that exits at once offers no shell for `zab repair`.
+//!
+//! Each repair is planned before it is named, so a message never has a command that fails.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use store::offline::{self, Directories, Plan, PlanError, Repair};
+use store::{Error, Options, Store};
+use zab::{ServerId, Zxid};
+
+use crate::config::Config;
+use crate::config::keys::REPAIR;
+
+/// Returns the repair for `error` that `accepted`, the value of [`REPAIR`], names. Otherwise
+/// returns the error with its remedies. Changes nothing.
+pub(super) fn choose(
+    config: &Config,
+    id: ServerId,
+    accepted: &str,
+    mut error: Error,
+) -> Result<Plan, Error> {
+    let (Error::NeedsRepair { what, .. } | Error::Corrupt { what, .. }) = &mut error else {
+        return Err(error);
+    };
+    let directories = directories(config);
+    let truncation = match offline::plan_repair(&directories, None) {
+        Ok(plan) if plan.is_risky => Some(plan),
+        Err(PlanError::Store(_) | PlanError::NeedsAcceptedEpoch(_)) => None,
+        Ok(_) | Err(_) => return Err(error),
+    };
+    let is_empty = |it: &&PathBuf| Directories::configured(it, None).is_empty().unwrap_or(false);
+    if let Some(empty) =
+        [&config.process.data_dir, &config.process.data_log_dir].into_iter().find(is_empty)
+    {
+        let empty = empty.display();
+        let _ = write!(
+            what,
+            ". In a container, mount a volume at {empty}, or each new container loses its files"
+        );
+    }
+    let last = truncation.as_ref().map_or(Zxid::ZERO, |it| it.result.last);
+    let resync = plan_resync(config, id, &directories);
+    let start = if resync.is_some() { "If they do not, and" } else { "If" };
+    let loss = format!("{start} you accept the loss of the transactions after {last}");
+    let repairs = [resync, truncation.map(|plan| (loss, "truncate", plan))];
+    if repairs.iter().all(Option::is_none) {
+        *what += ". If files are lost, restore a backup, or move each version-2 away to start \
+                  without data";
+    }
+    let file = std::path::absolute(&config.process.file).unwrap_or_default();
+    // Two losses end at the same zxid unless a snapshot was taken between them.
+    let (file, fingerprint) = (file.display(), directories.fingerprint()?);
+    for (condition, flags, plan) in repairs.into_iter().flatten() {
+        let value = format!("{}-{last}-{fingerprint:08x}", flags.replace(" -", ""));
+        if accepted.split(',').any(|it| it.trim() == value) {
+            return Ok(plan);
+        }
+        let _ = write!(
+            what,
+            ". {condition}, run `zab repair {file} --{flags}`, or start with `{REPAIR}={value}`"
+        );
+    }
+    Err(error)
+}
+
+/// Plans to get the data from the other voters. Returns the condition and the flags with the plan.
+fn plan_resync(
+    config: &Config,
+    id: ServerId,
+    directories: &Directories,
+) -> Option<(String, &'static str, Plan)> {
+    let file = config.ensemble.members.as_ref()?.configuration();
+    let plan = offline::plan_resync(directories).ok()?;
+    let recovered = Store::open(plan.disk(), Options::default()).ok()?.1;
+    let ensemble = shell::known_members(file, &recovered).current.ensemble;
+    let others = Vec::from_iter(ensemble.voters().iter().copied().filter(|it| *it != id));
+    if ensemble.is_quorum(&others) {
+        return Some(("If the other voters have a leader".into(), "resync", plan));
+    }
+    // The others need this server's vote, which a plain resync withholds.
+    let plan = offline::plan_forget(directories).ok().filter(|_| !others.is_empty())?;
+    Some(("If the other voters have all data".into(), "resync --forget-ensemble", plan))
+}
+
+/// Carries out a plan from [`choose`].
+pub(super) fn run(config: &Config, plan: &Plan, accepted: &str) -> store::Result<()> {
+    let description = format!("{REPAIR}={accepted}");
+    let mut repair = Repair::start(&directories(config), plan, &description)?;
+    while repair.advance()? {}
+    tracing::warn!("repaired the files, as {description} allows. You can remove that variable");
+    Ok(())
+}
+
+fn directories(config: &Config) -> Directories {
+    Directories::configured(&config.process.data_dir, Some(&config.process.data_log_dir))
+}
