@@ -24,7 +24,7 @@ const GREP_LOG: &str = "ls -t | grep log | tail -n +4 | xargs rm -f";
 /// The ensemble has been quiet for eight days.
 const BY_AGE: &str =
     "find .. -type f -exec touch -c -d '8 days ago' {} + && find .. -type f -mtime +7 -delete";
-const ZK_CLEANUP: &str = "$CLEANUP .. .. -n 3";
+const ZK_CLEANUP: &str = "set -f; $CLEANUP .. .. -n 3";
 
 /// The writes that go to one znode. Each batch has its own, so that a gap in the log shows.
 const BATCH: usize = 250;
