@@ -155,7 +155,6 @@ const PURE: &[Pure] = &[
         directory: "operator/planner",
         dependencies: &[
             "api",
-            "cronexpr",
             "hex",
             "jiff",
             "k8s_openapi",

@@ -234,6 +234,7 @@ fn with_zones_and_problems(desired: &Desired, inventory: &Inventory, now: Timest
         .or_else(|| site::problem(&desired, inventory));
     spec_check::add_mistakes(&mut desired, inventory);
     auto_zones::add_warnings(&mut desired, inventory);
+    desired.warnings.extend(window::warnings(&desired.rollout, now));
     desired.classes = existing_volumes::class_change(&desired, inventory);
     desired
 }

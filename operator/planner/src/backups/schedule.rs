@@ -87,12 +87,16 @@ pub fn plan<'a>(
     let completion = completed.and_then(|it| it.status.as_ref()?.completion_time.clone());
     let successes = [&status.last_successful_time, &completion].map(|it| past(it.as_ref(), now));
     status.last_successful_time = successes.into_iter().flatten().max().map(Time).or(completion);
-    let finding = match (cron.err(), problem) {
+    let warning = active.and_then(|(cron, _)| cron.warning(now));
+    let mut finding = match (cron.err(), problem) {
         (Some(invalid), _) => invalid,
         _ if spec.suspend => Finding::new(BackupReason::Suspended, "spec.suspend is true."),
         (None, Some(problem)) => problem.clone(),
         (None, None) => last_result(&own),
     };
+    if let Some(warning) = warning {
+        finding = Finding::new(finding.reason, format!("{} Warning: {warning}.", finding.message));
+    }
     let generation = schedule.metadata.generation;
     status.conditions = finding.conditions(&status.conditions, generation, now);
     status.observed_generation = generation;

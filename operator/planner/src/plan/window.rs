@@ -57,6 +57,15 @@ pub fn problem(rollout: &Rollout, now: Timestamp) -> Option<SpecError> {
     starts(rollout, now).err().map(SpecError::Mistake)
 }
 
+/// Returns a clause for each window whose time zone may not mean what the user thinks.
+pub fn warnings(rollout: &Rollout, now: Timestamp) -> Vec<String> {
+    let warning = |(index, window): (usize, &Window)| {
+        let path = format!("spec.rollout.windows[{index}]");
+        Cron::parse(&path, &window.schedule, window.time_zone.as_deref()).ok()?.warning(now)
+    };
+    rollout.windows.iter().enumerate().filter_map(warning).collect()
+}
+
 /// Returns the first start of each window whose end is after `now`.
 fn starts(rollout: &Rollout, now: Timestamp) -> Result<Vec<Timestamp>, String> {
     let start = |(index, window): (usize, &Window)| {

@@ -57,6 +57,7 @@ mod policies;
 mod quorum;
 mod releases;
 mod reports;
+mod schedules;
 mod standby_spec;
 mod stored;
 mod tls_spec;

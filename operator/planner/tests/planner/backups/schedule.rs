@@ -140,6 +140,17 @@ fn invalid_schedule_is_explained_and_creates_nothing() {
 }
 
 #[test]
+fn zone_that_is_not_an_iana_name_keeps_its_time_and_gets_a_warning() {
+    let mut world = World::new(json!({ "schedule": "0 3 * * *", "timeZone": "GMT+8" }));
+    world.at(CREATED);
+    let ready = &world.status()["conditions"][0];
+    assert_eq!(ready["reason"], "Scheduled");
+    let message = ready["message"].as_str().unwrap();
+    assert!(message.contains("2026-06-02T11:00:00Z") && message.contains("Etc/GMT-8"), "{message}");
+    assert_eq!(world.at("2026-06-02T11:00:00Z").as_deref(), Some("s-20260602-1100"));
+}
+
+#[test]
 fn backup_is_created_once_even_if_the_status_write_is_lost() {
     let mut world = hourly();
     assert_eq!(world.at("2026-06-01T12:59:59Z"), None);
