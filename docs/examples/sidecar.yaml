@@ -18,8 +18,8 @@ spec:
       volumeMounts:
         - { name: zookeeper, mountPath: /zookeeper, readOnly: true }
       resources:
-        requests: { cpu: 100m, memory: 32Mi }
-        limits: { cpu: "1", memory: 256Mi }
+        requests: { cpu: 100m, memory: 64Mi }
+        limits: { cpu: 400m, memory: 256Mi }
       securityContext:
         # Remove this line on OpenShift, which assigns the user.
         runAsUser: 65532

@@ -36,8 +36,9 @@ volumeMounts:
     mountPath: /zookeeper
     readOnly: true
 resources:
-  requests: { cpu: 100m, memory: 32Mi }
-  limits: { cpu: "1", memory: 256Mi }
+  {{- /* A LimitRange often allows at most 500m, or limits of at most four times the requests. */}}
+  requests: { cpu: 100m, memory: 64Mi }
+  limits: { cpu: 400m, memory: 256Mi }
 securityContext:
   {{- /* The pod's own user may be root. OpenShift assigns a user, and refuses any other. */}}
   {{- if and .chart (not (.chart.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}

@@ -1,7 +1,7 @@
 //! Clusters with policies of their own: a required label, and in-place resizes.
 
 use anyhow::{Result, ensure};
-use e2e::commands::Kubectl;
+use e2e::commands::{Kubectl, run_with_input};
 use e2e::kubernetes::fixture::TIMEOUT;
 use e2e::kubernetes::lab::{self, pods};
 use e2e::wait::wait_for;
@@ -133,6 +133,76 @@ fn later_common_metadata_reaches_every_object_and_lets_the_ensemble_scale() {
     });
 }
 
+fn sidecar_example(kubectl: &Kubectl) -> Result<Value> {
+    let file = format!("--filename={}/docs/examples/sidecar.yaml", e2e::repository().display());
+    let example = kubectl.run(&["label", "--local", "--output=json", &file, "app=test"])?;
+    Ok(serde_json::from_str(&example)?)
+}
+
+#[test]
+fn sidecar_of_the_manual_is_admitted_under_quotas_and_limit_ranges() {
+    with_operator("sidecar-limits", |fixture| {
+        let kubectl = fixture.kubectl;
+        let mut pod = sidecar_example(kubectl)?;
+        pod["spec"]["containers"][0]["resources"] =
+            json!({ "limits": { "cpu": "100m", "memory": "64Mi" } });
+        let with_resources = |resources: Value| {
+            let mut pod = pod.clone();
+            pod["spec"]["initContainers"][0]["resources"] = resources;
+            pod
+        };
+        let limits = &pod["spec"]["initContainers"][0]["resources"]["limits"];
+        let guaranteed = with_resources(json!({ "limits": limits }));
+        let excessive = with_resources(json!({
+            "requests": { "cpu": "100m", "memory": "32Mi" },
+            "limits": { "cpu": "2", "memory": "1Gi" },
+        }));
+        let class_of = |pod: &Value| {
+            let output = "--output=jsonpath={.status.qosClass}";
+            let create = kubectl.targeted(&["create", "--dry-run=server", "--filename=-", output]);
+            run_with_input(TIMEOUT, "kubectl", &create, &pod.to_string())
+        };
+        let expect_admitted = || {
+            for (pod, expected) in [(&pod, "Burstable"), (&guaranteed, "Guaranteed")] {
+                let class =
+                    wait_for(TIMEOUT, "the pod to be admitted", || class_of(pod).map(Some))?;
+                ensure!(class.trim() == expected, "the pod is {class}");
+            }
+            Ok(())
+        };
+        expect_admitted()?;
+        let range = |field: &str, values: Value| json!({ "limits": [{ "type": "Container", field: values }] });
+        for (kind, spec, refusal) in [
+            (
+                "ResourceQuota",
+                json!({ "hard": { "limits.cpu": "1", "limits.memory": "1Gi" } }),
+                "exceeded quota",
+            ),
+            (
+                "LimitRange",
+                range("max", json!({ "cpu": "500m", "memory": "256Mi" })),
+                "maximum cpu",
+            ),
+            (
+                "LimitRange",
+                range("maxLimitRequestRatio", json!({ "cpu": "4", "memory": "4" })),
+                "ratio",
+            ),
+        ] {
+            let metadata = json!({ "name": "policy" });
+            let policy =
+                json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec });
+            kubectl.apply(&policy.to_string())?;
+            wait_for(TIMEOUT, "the policy to refuse a pod", || {
+                Ok(class_of(&excessive).err().filter(|it| format!("{it:#}").contains(refusal)))
+            })?;
+            expect_admitted()?;
+            kubectl.run(&["delete", kind, "policy"])?;
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn sidecar_of_the_manual_starts_in_a_root_pod_and_under_a_quota() {
     with_operator("sidecar", |fixture| {
@@ -140,9 +210,7 @@ fn sidecar_of_the_manual_starts_in_a_root_pod_and_under_a_quota() {
         fixture.apply(NAME, &spec(1, json!({})))?;
         fixture.wait_until_done(NAME)?;
         kubectl.run(&["create", "quota", "limits", "--hard=limits.memory=2Gi,limits.cpu=4"])?;
-        let file = format!("--filename={}/docs/examples/sidecar.yaml", e2e::repository().display());
-        let example = kubectl.run(&["label", "--local", "--output=json", &file, "app=test"])?;
-        let mut pod: Value = serde_json::from_str(&example)?;
+        let mut pod = sidecar_example(kubectl)?;
         let spec = &mut pod["spec"];
         spec["initContainers"][0]["image"] = json!(format!("{}/zab-server:dev", lab::REGISTRY));
         spec["volumes"][0]["secret"]["secretName"] = json!("example-connection");
