@@ -21,6 +21,8 @@ pub const ROLE_LABEL: &str = "zab.dev/role";
 pub const POOL_LABEL: &str = "zab.dev/pool";
 /// The label with the pod's name, which the StatefulSet controller sets.
 pub const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+/// The label with the host name of a node.
+pub const HOST_KEY: &str = "kubernetes.io/hostname";
 /// The label with the name of the `ZabCluster`, on its restore Job and that Job's pods.
 pub const RESTORE_LABEL: &str = "zab.dev/restore";
 /// The pod annotation with the name of the pod's revision.

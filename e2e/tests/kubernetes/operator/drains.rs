@@ -1,5 +1,5 @@
 //! A blue-green upgrade with local disks. All voters start on the blue node. The test labels the
-//! other two nodes when the operator asks for them, as an autoscaler would add them.
+//! other nodes when the operator asks for them, as an autoscaler would add them.
 
 use anyhow::{Result, ensure};
 use e2e::commands::{Kubectl, run};
@@ -84,10 +84,11 @@ fn upgrade(
             write_marker(kubectl)?;
             kubectl.run(cordon)?;
             after_cordon(fixture)?;
-            // The third voter needs a node of its own, because it would complete a majority.
-            drain(fixture, 0, Some(("zone-b", class.map_or(0, |_| 2))))?;
-            drain(fixture, 1, None)?;
-            drain(fixture, 2, Some(("zone-c", class.map_or(0, |_| 1))))?;
+            // The last voter joins a majority on hand-made volumes. Otherwise it joins a single
+            // voter, which depends on the time in the taint of `kubectl cordon`.
+            drain(fixture, 0, Some(("zone-b", class.map_or(0, |_| 3))))?;
+            drain(fixture, 1, class.is_none().then_some(("zone-c", 0)))?;
+            drain(fixture, 2, None)?;
             ensure!(pods(kubectl)?.iter().all(|pod| pod.node.as_deref() != Some(BLUE)));
             ensure!(has_marker(kubectl)?);
             wait_for(TIMEOUT, "the Jobs to be deleted", || {

@@ -24,7 +24,9 @@ use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
 use crate::model::revision::{Rendered, Revision, ServerSettings};
 use crate::model::tls::Stage;
-use crate::names::{self, DIGEST_KEY, DYNAMIC_CFG_KEY, INITIALIZE_KEY, ZOO_CFG_KEY, ports};
+use crate::names::{
+    self, DIGEST_KEY, DYNAMIC_CFG_KEY, HOST_KEY, INITIALIZE_KEY, ZOO_CFG_KEY, ports,
+};
 
 /// The mount path of the separate log volume.
 const LOG_PATH: &str = "/log";
@@ -37,8 +39,6 @@ const AUTOCREATE: &str = "ZAB_DB_AUTOCREATE";
 const SUPER_DIGEST_KEY: &str = "DigestAuthenticationProvider.superDigest";
 /// The variable that overrides [`SUPER_DIGEST_KEY`].
 const SUPER_DIGEST_VARIABLE: &str = "ZAB_DIGEST_AUTHENTICATION_PROVIDER_SUPER_DIGEST";
-/// The node label that names hosts.
-const HOST_KEY: &str = "kubernetes.io/hostname";
 
 /// Renders the revision for the spec's current settings.
 pub fn revision(desired: &Desired) -> Revision {

@@ -3,6 +3,9 @@
 //! Many classes bind a volume only for a pod, and only the scheduler knows where a pod fits. A
 //! Job's volumes are ephemeral, so Kubernetes deletes them with it.
 
+use std::collections::BTreeMap;
+
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::{Object, stateful_set};
@@ -10,7 +13,7 @@ use crate::crd::spec::Storage;
 use crate::model::desired::Desired;
 use crate::model::ensemble::Member;
 use crate::model::revision::Revision;
-use crate::names::{self, POD_NAME_LABEL};
+use crate::names::{self, HOST_KEY, POD_NAME_LABEL};
 use crate::observed::inventory::Kind;
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -51,6 +54,8 @@ pub struct Needs<'a> {
     pub claims: Vec<Value>,
     /// The pods whose nodes do not count.
     pub avoided_pods: Vec<&'a str>,
+    /// The labels of the nodes that do not count, each with its values.
+    pub avoided_domains: Vec<(&'a str, Vec<&'a str>)>,
     /// The only nodes that count, if any are listed.
     pub nodes: Vec<&'a str>,
 }
@@ -83,7 +88,7 @@ pub fn node_job(
     if !needs.avoided_pods.is_empty() {
         let pods = json!({ "key": POD_NAME_LABEL, "operator": "In", "values": needs.avoided_pods });
         let selector = json!({ "matchExpressions": [pods] });
-        let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector });
+        let term = json!({ "topologyKey": HOST_KEY, "labelSelector": selector });
         let terms = &mut own["affinity"]["podAntiAffinity"][REQUIRED];
         *terms = list(terms).into_iter().chain([term]).collect();
     }
@@ -92,7 +97,31 @@ pub fn node_job(
         let terms = needs.nodes.iter().map(|node| json!({ "matchFields": [field(node)] }));
         own["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"] = terms.collect();
     }
+    for (key, values) in &needs.avoided_domains {
+        let outside = json!({ "key": key, "operator": "NotIn", "values": values });
+        let terms = &mut own["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
+        if list(terms).is_empty() {
+            *terms = json!([{}]);
+        }
+        // A node needs to match only one of the alternatives.
+        for alternative in terms.as_array_mut().into_iter().flatten() {
+            let all = &mut alternative["matchExpressions"];
+            *all = list(all).into_iter().chain([outside.clone()]).collect();
+        }
+    }
     Object::new(desired, Kind::Job, &job)
+}
+
+/// Returns the labels of a Job's pod. With the operator's labels from the server's `template`, it
+/// would join the Services and the disruption budget. A policy may demand the user's labels.
+pub fn labels(template: &Value) -> BTreeMap<String, String> {
+    let labels = BTreeMap::<String, String>::deserialize(&template["metadata"]["labels"]);
+    let mut labels = labels.unwrap_or_default();
+    labels.retain(|label, _| !label.starts_with(names::DOMAIN));
+    for label in ["app.kubernetes.io/name", "app.kubernetes.io/component"] {
+        labels.insert(label.to_owned(), "volume-probe".to_owned());
+    }
+    labels
 }
 
 fn build(
@@ -131,19 +160,13 @@ fn build(
     for field in INHERITED_FIELDS.into_iter().filter(|field| !pod[field].is_null()) {
         spec[field] = pod[field].clone();
     }
-    // With the operator's labels the pod would count as a server. A policy may demand the user's.
-    let mut labels = template["metadata"]["labels"].as_object().cloned().unwrap_or_default();
-    labels.retain(|label, _| !label.starts_with(names::DOMAIN));
-    for label in ["app.kubernetes.io/name", "app.kubernetes.io/component"] {
-        labels.insert(label.to_owned(), json!("volume-probe"));
-    }
     let mut job = json!({
         "apiVersion": "batch/v1",
         "kind": "Job",
         "metadata": { "name": name, "annotations": { "zab.dev/server": member.pod } },
         "spec": {
             "backoffLimit": i32::MAX,
-            "template": { "metadata": { "labels": labels }, "spec": spec },
+            "template": { "metadata": { "labels": labels(template) }, "spec": spec },
         },
     });
     desired.metadata.add_to(&mut job["spec"]["template"]);

@@ -382,6 +382,8 @@ pub struct Pod {
     pub is_orphan: bool,
     /// The name of the pool, if the pod belongs to an observer.
     pub pool: Option<String>,
+    /// All labels of the pod.
+    pub labels: BTreeMap<String, String>,
     /// The node that the pod is scheduled on.
     pub node: Option<String>,
     /// The pod IP.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     NodeSelector, NodeSelectorRequirement, PersistentVolume, PodSpec, Taint,
 };
@@ -135,6 +136,12 @@ impl Node {
         CORDONED.iter().any(|key| self.has_taint(key))
     }
 
+    /// Returns when the node was cordoned. The taints of autoscalers do not say that.
+    pub fn cordoned_since(&self) -> Option<Timestamp> {
+        let taints = self.taints.iter().filter(|it| CORDONED.contains(&it.key.as_str()));
+        taints.filter_map(|it| Some(it.time_added.as_ref()?.0)).min()
+    }
+
     /// Whether `pod` tolerates all taints, including the temporary ones.
     pub fn is_available_to(&self, pod: &PodSpec) -> bool {
         self.taints.iter().all(|taint| tolerates(pod, taint))
@@ -143,13 +150,18 @@ impl Node {
     /// Whether the selectors and tolerations of `pod` allow this node, which has the name `name`.
     /// Temporary taints do not count.
     pub fn admits(&self, name: &str, pod: &PodSpec) -> bool {
+        self.is_selected_by(name, pod)
+            && self.taints.iter().all(|taint| is_temporary(taint) || tolerates(pod, taint))
+    }
+
+    /// Whether the node selector and affinity of `pod` allow this node, which has the name `name`.
+    pub fn is_selected_by(&self, name: &str, pod: &PodSpec) -> bool {
         let mut selected = pod.node_selector.iter().flatten();
         let affinity = pod.affinity.as_ref().and_then(|it| it.node_affinity.as_ref());
         let required =
             affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution.as_ref());
         selected.all(|(key, value)| self.label(key) == Some(value.as_str()))
             && required.is_none_or(|required| self.matches(name, required))
-            && self.taints.iter().all(|taint| is_temporary(taint) || tolerates(pod, taint))
     }
 
     /// Whether `selector` selects this node, which has the name `name`.

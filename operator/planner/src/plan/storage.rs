@@ -1,6 +1,7 @@
 //! Plans the changes of volumes: expansion, cleanup, replacement and the move to another class.
 
 pub mod new_claims;
+mod placement;
 pub mod volume_probe;
 
 pub mod node_probe;

@@ -1,6 +1,8 @@
 //! Tests cordons and drains, for each kind of volume and each supply of nodes.
 
-use serde_json::json;
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
 
 use crate::world::World;
 use crate::world::nodes::{Disks, NodeState, Quota, Spares};
@@ -10,6 +12,8 @@ use crate::world::nodes::{Disks, NodeState, Quota, Spares};
 struct Setup {
     voters: i32,
     has_zones: bool,
+    /// The number of nodes in each zone, if the voters share them.
+    nodes: Option<usize>,
     disks: Disks,
     spares: Spares,
     replaces_lost: bool,
@@ -19,6 +23,7 @@ struct Setup {
 const PRODUCTION: Setup = Setup {
     voters: 3,
     has_zones: true,
+    nodes: None,
     disks: Disks::Local,
     spares: Spares::Never,
     replaces_lost: true,
@@ -27,7 +32,12 @@ const PRODUCTION: Setup = Setup {
 
 impl Setup {
     fn start(self) -> World {
+        self.start_with(json!({}))
+    }
+
+    fn start_with(self, pods: Value) -> World {
         let mut world = World::new(json!({
+            "pods": pods,
             "replicas": self.voters,
             // Five voters cover separate log volumes.
             "storage": { "log": (self.voters == 5).then(|| json!({ "size": "2Gi" })) },
@@ -36,6 +46,7 @@ impl Setup {
         }));
         world.set_zones(if self.has_zones { &["a", "b", "c"] } else { &[] });
         (world.nodes.disks, world.nodes.spares) = (self.disks, self.spares);
+        world.nodes.shared = self.nodes;
         assert!(becomes_ready(&mut world));
         world
     }
@@ -143,6 +154,140 @@ fn blue_green_upgrade_moves_every_voter_before_its_node_is_deleted() {
     }
 }
 
+/// Returns the setup without zones in which `voters` share this number of `nodes`.
+fn sharing(voters: i32, nodes: usize) -> Setup {
+    Setup { voters, has_zones: false, nodes: Some(nodes), ..PRODUCTION }
+}
+
+fn used_nodes(world: &World) -> BTreeSet<String> {
+    world.pods.keys().map(|pod| world.last_node(pod).unwrap()).collect()
+}
+
+/// Cordons the nodes of all voters, and evicts them in `order`, each as soon as the disruption
+/// budget allows it. Returns the nodes to which they have moved, unless one could not.
+fn empty_pool(world: &mut World, order: &[usize]) -> Option<BTreeSet<String>> {
+    let (blue, pods) = (used_nodes(world), Vec::from_iter(world.pods.keys().cloned()));
+    blue.iter().for_each(|node| world.cordon(node));
+    for pod in order.iter().filter_map(|index| pods.get(*index)) {
+        (0..200).find(|_| {
+            run(world, 5);
+            world.may_evict(pod) && world.pods.len() == pods.len()
+        })?;
+        world.terminate(pod);
+    }
+    becomes_ready(world).then(|| used_nodes(world)).filter(|used| used.is_disjoint(&blue))
+}
+
+#[test]
+fn pool_empties_into_fewer_nodes_in_every_order_and_uses_them_all() {
+    for blue in 1..=3 {
+        let started = sharing(3, blue).start();
+        for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+            for green in 1..=2 {
+                let mut world = started.clone();
+                (0..green).for_each(|_| _ = world.nodes.add_spare(""));
+                let used = empty_pool(&mut world, &order).map(|used| used.len());
+                assert_eq!(used, Some(green), "from {blue} nodes in the order {order:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn pool_empties_although_the_node_without_a_voter_has_no_room() {
+    let mut world = sharing(3, 3).start();
+    world.nodes.add_spare("").is_full = true;
+    world.nodes.add_spare("");
+    assert_eq!(empty_pool(&mut world, &[0, 1, 2]), Some(["spare-2".to_owned()].into()));
+}
+
+#[test]
+fn voter_waits_for_the_node_that_an_autoscaler_has_announced() {
+    let mut world = Setup { spares: Spares::Slowly, ..sharing(3, 3) }.start();
+    assert_eq!(empty_pool(&mut world, &[0, 1, 2]).map(|used| used.len()), Some(3));
+}
+
+/// Each row has the voters, their nodes, the drained node, and how many voters give up their disks.
+/// The first of two voters on a node must move, or the second could not be evicted.
+#[test]
+fn voter_of_one_drained_node_shares_a_node_only_if_that_protects_the_majority() {
+    for (voters, nodes, drained, expected) in
+        [(3, 3, 0, 0), (5, 5, 0, 0), (5, 3, 2, 0), (5, 3, 0, 1), (3, 2, 1, 1), (3, 2, 0, 2)]
+    {
+        let mut world = sharing(voters, nodes).start();
+        if expected == 0 {
+            // A node that is cordoned for a repair does not make a pool.
+            world.nodes.add_spare("");
+            world.cordon("spare-1");
+        }
+        let node = format!("node-of-x-{drained}");
+        let on_node = |world: &World| {
+            world.pods.keys().filter(|pod| world.last_node(pod).as_ref() == Some(&node)).count()
+        };
+        let before = on_node(&world);
+        for _ in 0..before {
+            drain(&mut world, &node);
+            run(&mut world, 180);
+        }
+        assert_eq!(before - on_node(&world), expected, "{voters} voters on {nodes} nodes");
+    }
+}
+
+/// The voters are in the racks 0 to 2, and the first is drained. Each row has changes to the spread
+/// constraint, the rack of the spare node, and whether the voter moves there.
+#[test]
+fn voter_keeps_its_disk_if_the_spare_node_would_violate_a_spread_constraint() {
+    let role = json!({ "key": "zab.dev/role", "operator": "In", "values": ["voter"] });
+    let with_job = json!({ "matchLabels": { "app.kubernetes.io/instance": "x" } });
+    for (changes, rack, moves) in [
+        (json!({}), 1, false),
+        (json!({}), 0, true),
+        (json!({}), 3, true),
+        (json!({ "maxSkew": 2 }), 1, true),
+        (json!({ "whenUnsatisfiable": "ScheduleAnyway" }), 1, true),
+        (json!({ "nodeTaintsPolicy": "Honor" }), 1, true),
+        (json!({ "nodeTaintsPolicy": "Honor", "minDomains": 3 }), 1, false),
+        (json!({ "matchLabelKeys": ["zab.dev/ensemble"] }), 1, false),
+        (json!({ "labelSelector": { "matchExpressions": [role] } }), 1, false),
+        (json!({ "labelSelector": with_job }), 1, false),
+        (json!({ "labelSelector": with_job }), 0, true),
+    ] {
+        let mut started = spread_over("rack", &changes);
+        started.nodes.machines.values_mut().zip(0..).for_each(|(node, rack)| node.rack = rack);
+        started.nodes.add_spare("").rack = rack;
+        for quota in [Quota::Nothing, Quota::Pods] {
+            let mut world = started.clone();
+            world.nodes.quota = quota;
+            drain(&mut world, "node-of-x-0");
+            run(&mut world, 110);
+            let ready = world.condition("Ready").unwrap();
+            let context = format!("{changes} {rack} {quota:?}: {}", ready.message);
+            assert_eq!(used_nodes(&world).contains("spare-1"), moves, "{context}");
+            assert_eq!(volumes(&world) == volumes(&started), !moves, "{context}");
+            assert_eq!(ready.message.contains("spread constraint"), !moves, "{context}");
+        }
+    }
+}
+
+#[test]
+fn voter_of_a_drained_pool_shares_no_node_against_a_spread_constraint() {
+    let mut world = spread_over("kubernetes.io/hostname", &json!({}));
+    world.nodes.add_spare("");
+    assert_eq!(empty_pool(&mut world, &[0, 1, 2]), None);
+    assert_eq!(world.last_node("x-0").as_deref(), Some("spare-1"));
+    assert_eq!(world.last_node("x-1").as_deref(), Some("node-of-x-1"));
+}
+
+/// Starts three voters with a hard spread constraint, which has these `changes`.
+fn spread_over(key: &str, changes: &Value) -> World {
+    let mut constraint = json!({
+        "maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": { "matchLabels": { "zab.dev/ensemble": "x", "zab.dev/role": "voter" } },
+    });
+    constraint.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    sharing(3, 3).start_with(json!({ "topologySpreadConstraints": [constraint] }))
+}
+
 #[test]
 fn rollout_waits_only_for_a_local_disk_on_a_cordoned_node() {
     for (disks, expected) in
@@ -217,6 +362,27 @@ mod properties {
 
     proptest! {
         #![proptest_config(ProptestConfig { cases: 8, ..ProptestConfig::default() })]
+
+        #[test]
+        fn cordoned_pool_empties_if_another_has_room(
+            voters in select(&[3, 5][..]),
+            has_zones in any::<bool>(),
+            (blue, green) in (1..=5_usize, 1..=4_usize),
+            quota in select(&[Quota::Nothing, Quota::Claims, Quota::Pods, Quota::Jobs][..]),
+            order in Just(vec![0, 1, 2, 3, 4]).prop_shuffle(),
+        ) {
+            let mut world = Setup { has_zones, ..sharing(voters, blue) }.start();
+            world.nodes.quota = quota;
+            let zones: &[&str] = if has_zones { &["a", "b", "c"] } else { &[""] };
+            let mut expected = 0;
+            for zone in zones {
+                (0..green).for_each(|_| _ = world.nodes.add_spare(zone));
+                let pods = world.pods.keys().filter(|pod| pod.starts_with(&format!("x-{zone}")));
+                expected += pods.count().min(green);
+            }
+            let used = empty_pool(&mut world, &order).map(|used| used.len());
+            prop_assert_eq!(used, Some(expected), "{:?}", world.condition("Ready"));
+        }
 
         #[test]
         fn ordinary_actions_keep_the_data_and_can_be_undone(

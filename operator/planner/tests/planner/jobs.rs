@@ -30,6 +30,18 @@ fn pod_is_lost_when_it_outlasts_its_grace_period() {
     assert_eq!(at(40).lost_node.as_deref(), Some("n"));
 }
 
+#[test]
+fn probe_expects_a_node_only_after_an_autoscaler_has_announced_one() {
+    for (reason, expected) in
+        [("TriggeredScaleUp", true), ("Nominated", true), ("NotTriggerScaleUp", false)]
+    {
+        let event =
+            json!({ "metadata": {}, "involvedObject": { "kind": "Pod" }, "reason": reason });
+        let probe = VolumeProbe::new(json!({}), None, &[], &[from_value(event).expect("an event")]);
+        assert_eq!(probe.expects_node, expected, "{reason}");
+    }
+}
+
 fn ended(code: i32, reason: &str, message: &str) -> Value {
     json!({ "terminated": { "exitCode": code, "reason": reason, "message": message } })
 }

@@ -243,6 +243,7 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
         terminating: pod.metadata.deletion_timestamp.is_some(),
         is_orphan: pod.metadata.owner_references.iter().flatten().next().is_none(),
         pool: pod.labels().get(names::POOL_LABEL).cloned(),
+        labels: pod.labels().clone(),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         ip: status.pod_ip.clone().filter(|ip| !ip.is_empty()),
         ready,

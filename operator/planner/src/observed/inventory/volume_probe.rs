@@ -8,6 +8,8 @@ use crate::names;
 
 /// The end of the annotations that Kubernetes gives a PVC when it asks for a new volume.
 pub(super) const PROVISIONER_ANNOTATION: &str = "kubernetes.io/storage-provisioner";
+/// The events with which the cluster autoscaler and Karpenter announce a node for a pod.
+const SCALE_UP_REASONS: [&str; 2] = ["TriggeredScaleUp", "Nominated"];
 
 /// The Job that mounts new volumes where a server runs, before that server gives up its own.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +22,8 @@ pub struct VolumeProbe {
     pub node: Option<String>,
     /// Whether a quota or a policy keeps the Job from getting its pod or its PVCs.
     pub is_refused: bool,
+    /// Whether an autoscaler has announced a node for the Job's pod.
+    pub expects_node: bool,
 }
 
 /// What a [`VolumeProbe`] has shown.
@@ -66,7 +70,9 @@ impl VolumeProbe {
                 matches!(it.involved_object.kind.as_deref(), Some("Job" | "Pod"))
             })
             && message.is_some_and(|it| it.contains("is forbidden") || it.contains("denied"));
-        Self { job, state, node, is_refused }
+        let mut reasons = events.iter().filter_map(|it| it.reason.as_deref());
+        let expects_node = reasons.any(|reason| SCALE_UP_REASONS.contains(&reason));
+        Self { job, state, node, is_refused, expects_node }
     }
 }
 

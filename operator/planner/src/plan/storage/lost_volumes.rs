@@ -161,7 +161,11 @@ impl<'a> Group<'a> {
         let kept = self.kept_revision(server);
         let kept = kept.map(|it| it.pod_template(&self.desired.name, &server.member.zone));
         let claims = set["volumeClaimTemplates"].as_array().ok_or_else(missing)?;
-        probes.check(server, kept.as_ref().unwrap_or(&set["template"]), claims)
+        // The search starts after the delay, and after the previous server has come up.
+        let delay = self.desired.replace_lost_after.unwrap_or_default();
+        let ages = self.servers.iter().map(|it| self.age(it).stage);
+        let waited = ages.fold(self.age(server).node_gone.saturating_sub(delay), Duration::min);
+        probes.check(server, kept.as_ref().unwrap_or(&set["template"]), claims, waited)
     }
 
     /// Checks that the class of the new PVC `claim` exists, which a dry run does not. Hand-made

@@ -4,19 +4,22 @@
 //! add a node. The Job mounts the volumes that a provisioner would create. It claims no hand-made
 //! volume, because a released one is not used again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::PodSpec;
+use kube_core::SelectorExt as _;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::placement::{FullDomains, voters_to_avoid};
 use super::volume_probe::{is_owned, is_same};
+use crate::model::deadlines::{NEW_NODE, RETRIES};
 use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
-use crate::model::quorum::zone_max;
 use crate::model::reasons::Reason;
-use crate::names;
-use crate::objects::volume_probe::{Needs, node_job};
+use crate::names::{self, HOST_KEY};
+use crate::objects::volume_probe::{self, Needs, node_job};
 use crate::objects::{self, Object};
 use crate::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
 use crate::observed::inventory::{Inventory, Kind, ObjectKey, Readiness};
@@ -56,6 +59,17 @@ pub struct Unproven {
     pub cause: String,
 }
 
+/// A Job that looks for a node, and what the nodes and volumes show without it.
+struct Search {
+    job: Object,
+    /// Whether a node matches the pod. It may have no room.
+    has_node: bool,
+    /// What is missing even if the Job runs, as a clause.
+    lacking: Option<String>,
+    /// Whether only a spread constraint rules out a node.
+    is_skewed: bool,
+}
+
 /// The probes of the voters, or of the observers of one pool.
 pub struct NodeProbes<'a> {
     /// The desired state of the ensemble.
@@ -91,7 +105,8 @@ impl NodeProbes<'_> {
         is_owned(probe, owner).then(|| Step::delete(key, &objects::version(&probe.job)))
     }
 
-    /// Checks that a pod of `template` would get a node, and volumes for the claim `templates`.
+    /// Checks that a pod of `template` would get a node, and volumes for the claim `templates`. The
+    /// server has `waited` for that proof.
     ///
     /// # Errors
     /// Fails until that is proven.
@@ -100,22 +115,77 @@ impl NodeProbes<'_> {
         server: &Server,
         template: &Value,
         templates: &[Value],
+        waited: Duration,
     ) -> Result<(), Unproven> {
         let supply =
             self.inventory.spares.supply.clone().transpose().map_err(|error| Unproven {
                 step: None,
                 cause: format!("failed to read the storage classes and volumes: {error}"),
             })?;
-        let crowded = self.crowded_voters(server);
         let pod = PodSpec::deserialize(&template["spec"]).unwrap_or_default();
-        let nodes = Vec::from_iter(self.inventory.nodes.all.iter().filter(|(name, node)| {
-            let is_crowded = crowded.iter().any(|it| it.node() == Some(name));
-            node.admits(name, &pod) && node.is_available_to(&pod) && !is_crowded
+        let avoiding = |voters: &[&Server]| {
+            self.search(server, (template, &pod), (supply.as_ref(), templates), voters)
+        };
+        // With sites, the other sites have the majority.
+        let counts = self.pool.is_none() && !self.desired.sites.are_set();
+        let voters = Vec::from_iter(self.servers.iter().filter(|it| it.has_vote && counts));
+        // A node without a voter comes first. An autoscaler adds one only for a pod that needs it.
+        let mut search = avoiding(&voters);
+        let is_promising = matches!(
+            self.inventory.spares.probes.get(&search.job.key.name),
+            Some(Ok(Some(it))) if is_same(it, &search.job) && (it.expects_node || it.node.is_some())
+        );
+        if waited >= if is_promising { NEW_NODE } else { RETRIES } {
+            search = avoiding(&voters_to_avoid(server, &voters, &pod, self.inventory));
+        }
+        let mut unproven =
+            match (self.check_job(server, search.job, search.has_node), search.lacking) {
+                (checked, Some(cause)) => {
+                    Unproven { step: checked.err().and_then(|it| it.step), cause }
+                }
+                (Err(unproven), None) => unproven,
+                (Ok(()), None) => return Ok(()),
+            };
+        if search.is_skewed && !search.has_node {
+            unproven.cause += "; the remaining nodes would violate a topology spread constraint";
+        }
+        Err(unproven)
+    }
+
+    /// Returns the search for a node that has none of the `avoided` servers.
+    fn search(
+        &self,
+        server: &Server,
+        (template, pod): (&Value, &PodSpec),
+        (supply, templates): (Option<&VolumeSupply>, &[Value]),
+        avoided: &[&Server],
+    ) -> Search {
+        let mut labels = server.pod.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
+        let new = BTreeMap::<String, String>::deserialize(&template["metadata"]["labels"]);
+        labels.extend(new.unwrap_or_default());
+        let full = FullDomains::of(pod, &labels, self.inventory);
+        // The scheduler is exact for a constraint that also counts the Job's pod.
+        let of_job = volume_probe::labels(template);
+        let unchecked = Vec::from_iter(full.iter().filter(|it| !it.selector.matches(&of_job)));
+        let mut nodes = Vec::from_iter(self.inventory.nodes.all.iter().filter(|(name, node)| {
+            node.admits(name, pod)
+                && node.is_available_to(pod)
+                && avoided.iter().all(|it| it.node() != Some(name))
         }));
+        let is_spread = |(_, node): &(_, &Node)| full.iter().all(|it| it.allow(node));
+        let (has_node, is_skewed) = (nodes.iter().any(is_spread), !nodes.iter().all(is_spread));
+        nodes.retain(|(_, node)| unchecked.iter().all(|it| it.allow(node)));
         let mut needs = Needs::default();
-        needs.avoided_pods.extend(crowded.iter().map(|it| it.member.pod.as_str()));
+        let avoided = avoided.iter().filter(|it| it.node().is_some());
+        needs.avoided_pods.extend(avoided.map(|it| it.member.pod.as_str()));
+        for domains in unchecked.iter().filter(|it| !it.pods.is_empty()) {
+            match domains.key {
+                HOST_KEY => needs.avoided_pods.extend(domains.pods.values().flatten()),
+                key => needs.avoided_domains.push((key, domains.pods.keys().copied().collect())),
+            }
+        }
         let mut lacking = None;
-        match &supply {
+        match supply {
             // A quota that refuses the Job's PVCs must not keep an autoscaler from seeing its pod.
             _ if nodes.is_empty() => {}
             Some(supply) => {
@@ -137,24 +207,7 @@ impl NodeProbes<'_> {
         if nodes.is_empty() && templates.iter().any(is_hand_made) {
             lacking = Some(NO_NODE.to_owned());
         }
-        match (self.check_job(server, job, !nodes.is_empty()), lacking) {
-            (checked, None) => checked,
-            (checked, Some(cause)) => {
-                Err(Unproven { step: checked.err().and_then(|it| it.step), cause })
-            }
-        }
-    }
-
-    /// Returns the voters on the nodes whose loss would break the quorum if `server` joined them.
-    /// It may join as many voters as it leaves.
-    fn crowded_voters(&self, server: &Server) -> Vec<&Server> {
-        // With sites, the other sites have the majority.
-        let counts = self.pool.is_none() && !self.desired.sites.are_set();
-        let voters = || self.servers.iter().filter(move |it| it.has_vote && counts);
-        let own = server.lost_node.as_ref().map(|node| node.name());
-        let on = |node: Option<&str>| voters().filter(|it| it.node() == node).count();
-        let most = zone_max(voters().count()).max(on(own) + 1);
-        voters().filter(|it| it.node().is_some() && on(it.node()) >= most).collect()
+        Search { job, has_node, lacking, is_skewed }
     }
 
     /// Adds to `needs` the claim `templates` that need a provisioner, and those of `nodes` that

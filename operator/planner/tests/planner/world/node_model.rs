@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use goldenscript::ArgumentConsumer;
 use k8s_openapi::api::core::v1::Taint;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use planner::model::quorum::majority;
 use planner::names;
 use planner::observed::inventory::Inventory;
@@ -32,7 +33,7 @@ impl World {
                     volume.annotations.insert(key.to_owned(), "local".to_owned());
                 }
             }
-            "add-node" => self.nodes.add_spare(args.next_pos().unwrap()),
+            "add-node" => _ = self.nodes.add_spare(args.next_pos().unwrap()),
             "delete-drained-nodes" => self.delete_drained_nodes(),
             "local-disks" => self.nodes.in_green_pool = Some(Default::default()),
             "require-label" => self.required_label = args.next_pos().map(str::to_owned),
@@ -80,6 +81,7 @@ impl World {
     pub(crate) fn cordon(&mut self, node: &str) {
         if self.nodes.machines[node].state == NodeState::Ready {
             self.nodes.set_state(node, NodeState::Cordoned);
+            self.nodes.machines.get_mut(node).unwrap().cordoned_at = self.now;
         }
         if self.cluster.spec.replace_drained_volumes == Some(true) {
             self.nodes.replaceable.extend(self.pods_with_volumes_on(node));
@@ -174,15 +176,22 @@ impl World {
     }
 
     /// Returns the nodes that exist. The spare ones are in the green pool.
-    fn list_nodes(&self) -> BTreeMap<String, Node> {
+    pub(super) fn list_nodes(&self) -> BTreeMap<String, Node> {
         let existing = self.nodes.machines.iter().filter(|(_, it)| it.state != NodeState::Gone);
         let nodes = existing.map(|(name, machine)| {
             let pool = if name.starts_with("spare") { "green" } else { "blue" };
-            let labels = [("topology.kubernetes.io/zone", machine.zone.as_str()), ("pool", pool)];
+            let rack = machine.rack.to_string();
+            let labels = [
+                ("topology.kubernetes.io/zone", machine.zone.as_str()),
+                ("kubernetes.io/hostname", name.as_str()),
+                ("pool", pool),
+                ("rack", rack.as_str()),
+            ];
             let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
             let cordon = (machine.state == NodeState::Cordoned).then(|| Taint {
                 key: "node.kubernetes.io/unschedulable".to_owned(),
                 effect: "NoSchedule".to_owned(),
+                time_added: Some(Time(self.timestamp(machine.cordoned_at))),
                 ..Taint::default()
             });
             (name.clone(), Node::new(&labels, Vec::from_iter(cordon)))

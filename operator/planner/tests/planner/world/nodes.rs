@@ -26,6 +26,8 @@ pub(crate) enum Spares {
     Always,
     /// Within a minute after a pod has found no node.
     FromZero,
+    /// Within five minutes after a pod has found no node.
+    Slowly,
     Never,
 }
 
@@ -53,6 +55,11 @@ pub(crate) struct Machine {
     pub(crate) state: NodeState,
     /// Whether no server has taken its hand-made volumes.
     pub(crate) has_free_disks: bool,
+    /// The value of the label `rack`.
+    pub(crate) rack: u8,
+    /// Whether other workloads leave no room for a new server.
+    pub(crate) is_full: bool,
+    pub(super) cordoned_at: i64,
 }
 
 /// The node of each pod or PVC, by its name. An entry applies only to the object with its UID.
@@ -83,6 +90,8 @@ pub(crate) struct WorldNodes {
     pub(crate) quota: Quota,
     /// The nodes by name. The first pod of each name adds `node-of-POD`.
     pub(crate) machines: BTreeMap<String, Machine>,
+    /// The number of nodes in each zone that the first pods share, if they do.
+    pub(crate) shared: Option<usize>,
     pub(crate) of_pods: Placements,
     /// The nodes of the volumes that cannot follow their pods.
     pub(crate) of_claims: Placements,
@@ -113,29 +122,47 @@ impl WorldNodes {
 
     /// Returns the node for `pod`, which has no local volume yet. The scheduler prefers the pod's
     /// first node, and then the one with the fewest other pods.
-    pub(super) fn choose(&self, pod: &str, zone: &str, needs_disks: bool) -> Option<String> {
-        let first = format!("node-of-{pod}");
+    pub(super) fn choose(
+        &self,
+        pod: &str,
+        zone: &str,
+        fits: impl Fn(&str, &Machine) -> bool,
+    ) -> Option<String> {
+        let first = match self.shared.zip(pod.rsplit_once('-')) {
+            Some((count, (set, ordinal))) => {
+                format!("node-of-{set}-{}", ordinal.parse::<usize>().unwrap() % count)
+            }
+            None => format!("node-of-{pod}"),
+        };
         if !self.machines.contains_key(&first) {
             return Some(first);
         }
         let others = |node: &String| {
             self.of_pods.0.iter().filter(|(name, (_, on))| *name != pod && on == node).count()
         };
-        let ready = self.ready(zone).filter(|(_, it)| it.has_free_disks || !needs_disks);
+        let ready = self.ready(zone).filter(|(name, it)| fits(name, it));
         ready.map(|(name, _)| name).min_by_key(|name| (**name != first, others(name))).cloned()
     }
 
     pub(super) fn ready(&self, zone: &str) -> impl Iterator<Item = (&String, &Machine)> {
-        self.machines.iter().filter(move |(_, it)| it.state == NodeState::Ready && it.zone == zone)
+        let ready = self.machines.iter().filter(|(_, it)| it.state == NodeState::Ready);
+        ready.filter(move |(_, it)| it.zone == zone && !it.is_full)
     }
 
-    pub(crate) fn add_spare(&mut self, zone: &str) {
+    pub(crate) fn add_spare(&mut self, zone: &str) -> &mut Machine {
         let number = self.machines.keys().filter(|name| name.starts_with("spare")).count() + 1;
-        self.add(&format!("spare-{number}"), zone);
+        self.add(&format!("spare-{number}"), zone)
     }
 
     pub(super) fn add(&mut self, node: &str, zone: &str) -> &mut Machine {
-        let new = Machine { zone: zone.to_owned(), state: NodeState::Ready, has_free_disks: true };
+        let new = Machine {
+            zone: zone.to_owned(),
+            state: NodeState::Ready,
+            has_free_disks: true,
+            rack: 0,
+            is_full: false,
+            cordoned_at: 0,
+        };
         self.machines.entry(node.to_owned()).or_insert(new)
     }
 

@@ -199,7 +199,12 @@ impl World {
         let (set, _) = name.rsplit_once('-').unwrap();
         let node = self.node_of(name, pod);
         let has_node = node.is_some();
+        let stateful_set = self.objects.get(&key(Kind::StatefulSet, set));
+        let labels = stateful_set.map(|it| &it["spec"]["template"]["metadata"]["labels"]);
         let observed = Pod {
+            labels: labels
+                .and_then(|it| serde::Deserialize::deserialize(it).ok())
+                .unwrap_or_default(),
             uid: pod.uid.clone(),
             resource_version: pod.version.to_string(),
             revision: Some(pod.revision.clone()),
@@ -211,7 +216,7 @@ impl World {
             crashes: pod.crashes,
             ran_out_of_memory: self.stop_causes.get(name).is_some_and(|it| it.1.starts_with("OOM")),
             terminating: pod.gone_at.is_some(),
-            is_orphan: !self.objects.contains_key(&key(Kind::StatefulSet, set)),
+            is_orphan: stateful_set.is_none(),
             pool: name.rsplit_once("-observer-").map(|(pool, _)| pool.to_owned()),
             node,
             ip: Some("10.0.0.1".to_owned()),

@@ -1,6 +1,9 @@
 //! A model of the scheduler, which places pods and their local volumes, and of a node autoscaler.
 
+use std::collections::BTreeSet;
+
 use planner::names::{self, ZONE_LABEL};
+use serde_json::Value;
 
 use super::nodes::{Disks, NodeState, Spares};
 use super::{World, WorldPod};
@@ -34,7 +37,36 @@ impl World {
     /// provides its hand-made volumes.
     pub(super) fn new_node_for(&self, pod: &str) -> Option<String> {
         let needs_disks = self.nodes.disks == Disks::HandMade && self.servers.is_voter(pod);
-        self.nodes.choose(pod, &self.zone_of(pod), needs_disks)
+        self.nodes.choose(pod, &self.zone_of(pod), |node, machine| {
+            (machine.has_free_disks || !needs_disks) && self.keeps_spread(node, |_| true)
+        })
+    }
+
+    /// Whether a new pod on `node` meets the hard spread constraints of the spec, which must select
+    /// the voters. It counts itself only in those that `is_selected_by` it.
+    pub(super) fn keeps_spread(&self, node: &str, is_selected_by: impl Fn(&Value) -> bool) -> bool {
+        let constraints = self.cluster.spec.pods.topology_spread_constraints.iter().flatten();
+        constraints.filter(|it| it["whenUnsatisfiable"] == "DoNotSchedule").all(|constraint| {
+            let domain = |node: &str| match constraint["topologyKey"] == "rack" {
+                true => self.nodes.machines[node].rack.to_string(),
+                false => node.to_owned(),
+            };
+            let counts = |node: &&String| match self.nodes.machines[*node].state {
+                NodeState::Ready => true,
+                NodeState::Cordoned => constraint["nodeTaintsPolicy"] != "Honor",
+                NodeState::Gone => false,
+            };
+            let pods = self.pods.iter().filter(|(_, pod)| pod.gone_at.is_none());
+            let used = pods.filter_map(|(name, pod)| self.nodes.of_pods.get(name, &pod.uid));
+            let used = Vec::from_iter(used.filter(counts).map(|node| domain(node)));
+            let count = |domain: &String| used.iter().filter(|it| *it == domain).count() as u64;
+            let domains = self.nodes.machines.keys().filter(counts).map(|node| domain(node));
+            let domains = BTreeSet::from_iter(domains);
+            let has_enough = Some(domains.len() as u64) >= constraint["minDomains"].as_u64();
+            let fewest = if has_enough { domains.iter().map(count).min().unwrap() } else { 0 };
+            let skew = count(&domain(node)) + u64::from(is_selected_by(constraint)) - fewest;
+            Some(skew) <= constraint["maxSkew"].as_u64()
+        })
     }
 
     pub(super) fn zone_of(&self, pod: &str) -> String {
@@ -85,8 +117,17 @@ impl World {
 
     /// Lets the autoscaler see a pod that fits no node of `zone`.
     pub(super) fn ask_for_node(&mut self, zone: &str) {
-        if self.nodes.spares == Spares::FromZero && self.now % 60 == 0 {
+        if self.scale_up_seconds().is_some_and(|seconds| self.now % seconds == 0) {
             self.nodes.add_spare(zone);
+        }
+    }
+
+    /// Returns how often the autoscaler adds nodes, if there is one.
+    pub(super) fn scale_up_seconds(&self) -> Option<i64> {
+        match self.nodes.spares {
+            Spares::FromZero => Some(60),
+            Spares::Slowly => Some(300),
+            Spares::Always | Spares::Never => None,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A model of the storage classes, the hand-made volumes, and the Jobs that look for a node.
 
+use k8s_openapi::api::core::v1::PodSpec;
 use planner::model::desired::Desired;
 use planner::observed::inventory::volume_probe::{ProbeState, VolumeProbe};
 use planner::observed::inventory::{Inventory, Kind, Spares};
@@ -68,8 +69,20 @@ impl World {
         let names = |field: &str, name: &str| {
             pod["affinity"][field].to_string().contains(&format!("{name:?}"))
         };
-        let is_listed =
-            |node: &str| pod["affinity"]["nodeAffinity"].is_null() || names("nodeAffinity", node);
+        let spec: PodSpec = serde_json::from_value(pod.clone()).unwrap();
+        let is_selected_by = |constraint: &Value| {
+            let own = &job["spec"]["template"]["metadata"]["labels"];
+            let selected = constraint["labelSelector"]["matchLabels"].as_object();
+            selected.is_some_and(|all| all.iter().all(|(key, value)| own[key] == *value))
+        };
+        let affinity = spec.affinity.and_then(|it| it.node_affinity);
+        let required =
+            affinity.and_then(|it| it.required_during_scheduling_ignored_during_execution);
+        let all = self.list_nodes();
+        let is_listed = |node: &str| {
+            required.iter().all(|it| all[node].matches(node, it))
+                && self.keeps_spread(node, is_selected_by)
+        };
         let avoided = self.pods.keys().filter(|name| names("podAntiAffinity", name));
         let avoided = Vec::from_iter(avoided.filter_map(|name| self.last_node(name)));
         let mut nodes = self.nodes.ready(&zone).map(|(name, _)| name.clone());
@@ -82,7 +95,8 @@ impl World {
         let pending = |cause: &&str| ProbeState::Pending(Some((*cause).to_owned()));
         let state = node.as_ref().map_or_else(pending, |_| ProbeState::Passed);
         let is_refused = node == Err(QUOTA);
-        VolumeProbe { job: job.clone(), state, node: node.ok(), is_refused }
+        let expects_node = node == Err(NO_NODE) && self.scale_up_seconds().is_some();
+        VolumeProbe { job: job.clone(), state, node: node.ok(), is_refused, expects_node }
     }
 
     /// Lets the autoscaler see the pods of the Jobs.

@@ -43,7 +43,13 @@ impl World {
                 true => ProbeState::Passed,
                 false => ProbeState::Pending(Some("no volume was provisioned".to_owned())),
             };
-            VolumeProbe { job: (**job).clone(), state, node: None, is_refused: false }
+            VolumeProbe {
+                job: (**job).clone(),
+                state,
+                node: None,
+                is_refused: false,
+                expects_node: false,
+            }
         });
         [(name, Ok(probe))].into()
     }
