@@ -115,7 +115,7 @@ mod properties {
 
     fn numbers(min: usize, max: usize, names: &'static str) -> BoxedStrategy<Item> {
         let value = min..=max.max(7);
-        let parts = (0..6, value.clone(), value, 1..=max + 2, any::<bool>());
+        let parts = (0..6_u8, value.clone(), value, 1..=max + 2, any::<bool>());
         let item = move |(kind, one, other, step, is_named): (u8, usize, usize, usize, bool)| {
             let (first, last) = (one.min(other), one.max(other));
             let name = |value: usize| {
