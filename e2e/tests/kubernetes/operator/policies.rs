@@ -171,7 +171,10 @@ fn sidecar_of_the_manual_is_admitted_under_quotas_and_limit_ranges() {
             Ok(())
         };
         expect_admitted()?;
-        let range = |field: &str, values: Value| json!({ "limits": [{ "type": "Container", field: values }] });
+        let range = |field: &str, values: Value| {
+            let limit = json!({ "type": "Container", field: values });
+            json!({ "limits": [limit] })
+        };
         for (kind, spec, refusal) in [
             (
                 "ResourceQuota",
