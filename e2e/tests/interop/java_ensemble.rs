@@ -111,12 +111,12 @@ fn truncate_tail(fixture: &mut Fixture, rejoin: Rejoin) -> Result<()> {
     let from = fixture.ensemble.log(3).len();
     fixture.ensemble.start(3)?;
     fixture.ensemble.wait_until_serving(&[3])?;
-    // Apache ZooKeeper does not send TRUNC across epochs, and sends a snapshot instead. zab-server
-    // sends TRUNC and the missing transactions, which Apache ZooKeeper followers accept.
-    let words = match (fixture.ensemble.kind(3), fixture.ensemble.kind(2), rejoin) {
-        (Java, _, _) => "Truncating log to get in sync with the leader",
-        (Zab, Java, Rejoin::AfterWrites) => "replaced the local history with the leader's snapshot",
-        (Zab, _, _) => "truncated the log",
+    // After writes in a later epoch, Apache ZooKeeper sends a snapshot, and is sent one.
+    let words = match (fixture.ensemble.kind(3), rejoin) {
+        (Java, Rejoin::AtOnce) => "Truncating log to get in sync with the leader",
+        (Java, Rejoin::AfterWrites) => "Getting a snapshot from leader",
+        (Zab, Rejoin::AtOnce) => "truncated the log",
+        (Zab, Rejoin::AfterWrites) => "replaced the local history with the leader's snapshot",
     };
     fixture.ensemble.wait_for_line(3, from, &[words])?;
     fixture.log("member 3 rejoined");

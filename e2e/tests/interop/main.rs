@@ -8,6 +8,7 @@
 
 mod abuse;
 mod admin_server;
+mod apache_learners;
 mod auth_providers;
 mod backup;
 mod catching_up;

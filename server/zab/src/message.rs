@@ -135,7 +135,7 @@ pub enum Message {
     /// SNAP: a snapshot as of `to` follows in the stream. The sender's shell appends the snapshot.
     /// The receiver's shell passes this message on only after the whole snapshot has arrived.
     Snap {
-        /// The last zxid in the snapshot.
+        /// The last zxid in the snapshot, or the start of the epoch that follows it.
         to: Zxid,
         /// The configuration in the snapshot, as opaque text. It is empty if there is none, and on
         /// the sending side.

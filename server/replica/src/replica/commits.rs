@@ -153,7 +153,8 @@ impl Replica {
     fn snapshot_task(&mut self, link: LinkId, to: Zxid) -> PeerTask {
         assert!(self.backlog.is_empty(), "a learner gets a tree with every delivered transaction");
         let tree = Box::new(self.tree.read().freeze());
-        assert_eq!(tree.last_zxid(), to.0, "the tree is at the zxid of SNAP");
+        let is_next_epoch = to.counter() == 0 && tree.last_zxid() < to.0;
+        assert!(tree.last_zxid() == to.0 || is_next_epoch, "the tree is at the zxid of SNAP");
         self.counters.snapshots_sent += 1;
         PeerTask::SendSnapshot { link, to, tree }
     }

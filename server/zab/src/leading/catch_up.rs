@@ -16,7 +16,7 @@ use crate::log_view::header_of;
 use crate::message::Message;
 use crate::progress::{self, Progress};
 use crate::server::{Server, send};
-use crate::synchronization::{SyncPlan, plan_sync};
+use crate::synchronization::{LearnerKind, SyncPlan, plan_sync};
 use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The number of chunks in the in-memory history window. Chunks are small so that the next one is
@@ -35,19 +35,22 @@ struct Target {
     committed: Zxid,
     /// The text of the configuration that is current as of `committed`.
     config: Bytes,
+    /// The start of the epoch once a quorum has adopted it, and zero before. That zxid stands for
+    /// the whole history of the earlier epochs.
+    epoch_start: Zxid,
 }
 
 impl Leading {
     fn target(&self, server: &Server) -> Target {
-        let committed = match self.stage {
-            Stage::Broadcast => server.log.committed(),
-            _ => server.log.last(),
+        let (committed, epoch_start) = match self.stage {
+            Stage::Broadcast => (server.log.committed(), self.epoch.start()),
+            _ => (server.log.last(), Zxid::ZERO),
         };
         let config = match &self.first_configuration {
             Some(first) => first.text.clone(),
             None => server.configurations.as_of(committed).text.clone(),
         };
-        Target { epoch: self.epoch, committed, config }
+        Target { epoch: self.epoch, committed, config, epoch_start }
     }
 
     /// Starts synchronizing the learners that have promised to the epoch.
@@ -67,8 +70,12 @@ impl Leading {
         let current_version = server.configurations.current.version.0;
         for progress in self.learners.iter_mut() {
             let progress::Stage::Promised { last, committed } = progress.stage else { continue };
-            let plan = plan_sync(&server.log, target.committed, last);
-            let is_buffered = progress.capabilities == Capabilities::NONE;
+            let is_buffered = is_apache(progress);
+            let kind = match is_buffered {
+                true => LearnerKind::Apache { epoch_start: target.epoch_start },
+                false => LearnerKind::Zab,
+            };
+            let plan = plan_sync(&server.log, target.committed, last, kind);
             // The lookup also compares the size of the DIFF with that of a snapshot.
             let needs_lookup = match plan {
                 SyncPlan::Snap => is_before_window(server, last),
@@ -191,6 +198,11 @@ fn is_large_diff(server: &Server, after: Zxid, to: Zxid) -> bool {
     entries.try_fold(SMALL_DIFF_BYTES, |left, it| left.checked_sub(it.payload.len())).is_none()
 }
 
+/// An early zab-server has no capabilities either, and follows Apache ZooKeeper's plans.
+fn is_apache(progress: &Progress) -> bool {
+    progress.capabilities == Capabilities::NONE
+}
+
 fn compares_history(progress: &Progress) -> bool {
     progress.capabilities.contains(Capabilities::HISTORY_CHECK)
 }
@@ -232,7 +244,15 @@ fn begin(
             );
             assert!(to <= target.committed, "a snapshot ends within the history to be adopted");
             progress.was_sent_snapshot = true;
-            send(link, Message::snap(to), outputs);
+            // Apache ZooKeeper would replay a tail that is above the snapshot's zxid. Its own
+            // leader raises that zxid in the same way.
+            let announced = match progress.stage {
+                progress::Stage::Promised { last, .. } if last > to && is_apache(progress) => {
+                    to.max(target.epoch_start)
+                }
+                _ => to,
+            };
+            send(link, Message::snap(announced), outputs);
             await_flush(progress, to, now, outputs);
         }
     }
