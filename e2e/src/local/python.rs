@@ -45,12 +45,14 @@ pub fn with_chdb() -> Result<String> {
     install("chdb-core", CHDB, &[]).context("failed to install chdb from PyPI")
 }
 
-/// Like [`with_chdb`], for a long-term release of ClickHouse that crashes on an unknown error code.
+/// Like [`with_chdb`], for ClickHouse 24.8, 25.5 and 26.3, which crash on an unknown error code.
 ///
 /// # Errors
-/// Fails if Python is missing, or if the installation fails.
-pub fn with_older_chdb() -> Result<String> {
-    install("chdb-core", "26.3.0", &[]).context("failed to install chdb from PyPI")
+/// Fails if Python is missing, or if an installation fails.
+pub fn with_older_chdbs() -> Result<Vec<String>> {
+    let packages = [("chdb", "3.2.0"), ("chdb", "3.6.0"), ("chdb-core", "26.3.0")];
+    let pythons = packages.into_iter().map(|(name, version)| install(name, version, &[]));
+    pythons.collect::<Result<_>>().context("failed to install chdb from PyPI")
 }
 
 fn install(name: &str, version: &str, others: &[&str]) -> Result<String> {

@@ -11,7 +11,7 @@ use e2e::kubernetes::lab::series;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::proxy::LocalProxy;
-use e2e::local::python::{with_chdb, with_older_chdb};
+use e2e::local::python::{with_chdb, with_older_chdbs};
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::{TIMEOUT, write_file};
 use e2e::repository;
@@ -153,24 +153,44 @@ fn read_of_100_000_keys_succeeds_and_a_write_of_that_size_fails() -> Result<()> 
 }
 
 #[test]
-fn full_tree_fails_a_query_of_a_release_that_lacks_the_code_for_quotas() -> Result<()> {
-    for (lines, is_proxied) in [("", false), (ENABLED, false), ("", true), (ENABLED, true)] {
-        let lines = format!("{lines}zab.treeBytes=1048576\n");
-        let mut ensemble = Ensemble::with_lines("clickhouse-full", &[Zab; 2], &lines)?;
-        ensemble.serve(&[1, 2])?;
-        wait_for_flags(&ensemble, lines.starts_with(ENABLED))?;
-        let proxy = LocalProxy::start(&ensemble.addresses(&[1, 2]))?;
-        let address = if is_proxied { proxy.address.clone() } else { ensemble.address(1) };
-        let (python, directory) = (with_older_chdb()?, ensemble.directory());
-        let mut clickhouse = ClickHouse::start_at(&python, address.parse()?, directory, "")?;
-        clickhouse
-            .query("CREATE TABLE map (k UInt8, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k")?;
-        let insert = |key| format!("INSERT INTO map SELECT {key}, repeat('v', 400000)");
-        let refusal = (0..9).find_map(|key| clickhouse.query(&insert(key)).err());
-        let refusal = refusal.context("the tree is not full")?.to_string();
-        ensure!(refusal.contains("Bad arguments"), "{refusal}");
-        assert_eq!(clickhouse.query("SELECT length(v) FROM map WHERE k = 0")?, "400000");
+fn full_tree_fails_only_the_query_in_every_release() -> Result<()> {
+    for python in with_older_chdbs()?.into_iter().chain([with_chdb()?]) {
+        for root in ["", "/app"] {
+            for (lines, is_proxied) in [("", false), (ENABLED, false), ("", true), (ENABLED, true)]
+            {
+                fill_tree(&python, root, lines, is_proxied).with_context(|| {
+                    format!("{python}, root {root:?}, {lines:?}, proxied: {is_proxied}")
+                })?;
+            }
+        }
     }
+    Ok(())
+}
+
+fn fill_tree(python: &str, root: &str, lines: &str, is_proxied: bool) -> Result<()> {
+    let all_lines = format!("{lines}zab.treeBytes=1048576\n");
+    let mut ensemble = Ensemble::with_lines("clickhouse-full", &[Zab; 2], &all_lines)?;
+    ensemble.serve(&[1, 2])?;
+    wait_for_flags(&ensemble, lines == ENABLED)?;
+    let clients = Clients::new()?;
+    let (client, _events) = clients.connect(&ensemble.address(2))?;
+    clients.wait(client.create("/app", b"", &[Acl::OPEN], CreateMode::Persistent))?;
+    ensemble.wait_until_in_sync(&[1, 2])?;
+    let proxy = LocalProxy::start(&ensemble.addresses(&[1, 2]))?;
+    let address = if is_proxied { proxy.address.clone() } else { ensemble.address(1) };
+    let settings = if root.is_empty() { String::new() } else { format!("<root>{root}</root>") };
+    let mut clickhouse =
+        ClickHouse::start_at(python, address.parse()?, ensemble.directory(), &settings)?;
+    // The default database of older releases cannot have this kind of table.
+    clickhouse.query("CREATE DATABASE d ENGINE = Atomic")?;
+    clickhouse
+        .query("CREATE TABLE d.map (k UInt8, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k")?;
+    let insert = |key| format!("INSERT INTO d.map SELECT {key}, repeat('v', 400000)");
+    let refusal = (0..9).find_map(|key| clickhouse.query(&insert(key)).err());
+    let refusal = refusal.context("the tree is not full")?.to_string();
+    ensure!(refusal.contains("Bad arguments"), "{refusal}");
+    assert_eq!(clickhouse.query("SELECT length(v) FROM d.map WHERE k = 0")?, "400000");
+    assert!(clients.wait(client.exists(&format!("{root}/maps/m"), Watch::No))?.is_some());
     Ok(())
 }
 

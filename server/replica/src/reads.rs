@@ -284,7 +284,9 @@ fn read_keeper_znode(
     body: &mut Body<'_>,
 ) -> Result<(), ErrorCode> {
     let data = tree.keeper().and_then(|it| it.data(path));
-    if matches!(path, FEATURE_FLAGS | API_VERSION) {
+    // Older releases of ClickHouse put their `<root>` before these paths. Keeper has no flags there
+    // either.
+    if path.ends_with(FEATURE_FLAGS) || path.ends_with(API_VERSION) {
         read.sizes.keeper = if data.is_some() { KeeperUse::Served } else { KeeperUse::Asked };
     }
     let data = data.ok_or(ErrorCode::NoNode)?;

@@ -173,7 +173,13 @@ fn client_with_64_bit_xids_gets_each_back() {
 
 #[test]
 fn full_tree_gives_only_clickhouse_a_code_that_its_older_releases_know() {
-    for lines in ["", ENABLED] {
+    for (lines, probe, is_served) in [
+        ("", "/keeper/feature_flags", false),
+        (ENABLED, "/keeper/feature_flags", true),
+        ("", "/apps/root/keeper/feature_flags", false),
+        (ENABLED, "/root/keeper/feature_flags", false),
+        (ENABLED, "/root/keeper/api_version", false),
+    ] {
         let server = Server::start(&format!("{lines}zab.treeBytes=1048576"));
         let (mut session, value) = (Session::anonymous(&server), "v".repeat(500_000));
         let mut fill = |number: u32| {
@@ -184,13 +190,14 @@ fn full_tree_gives_only_clickhouse_a_code_that_its_older_releases_know() {
         let set = SetDataRequest { path: "/".into(), data: Some(value.as_bytes()), version: -1 };
         let check = CheckVersionRequest { path: "/".into(), version: -1 };
         let multi = [MultiOp::Check(check), MultiOp::SetData(set)].map(Member::Standard);
+        assert_eq!(data(&mut session, "/zookeeper/feature_flags"), Err(ErrorCode::NoNode));
         for code in [ErrorCode::QuotaExceeded, ErrorCode::BadArguments] {
             assert_eq!(session.set_data("/", &value), Err(code));
             let body = session.call(OpCode::Multi, &Members(&multi)).unwrap();
             let results = MultiResponse::decode_all(&body).unwrap().results;
             assert_eq!(results, [0, code.code()].map(MultiResult::Error));
             assert_eq!(session.delete("/missing"), Err(ErrorCode::NoNode));
-            assert_eq!(data(&mut session, "/keeper/feature_flags").is_ok(), lines == ENABLED);
+            assert_eq!(data(&mut session, probe).is_ok(), is_served);
         }
     }
 }
