@@ -12,7 +12,7 @@ export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED-1}
 # The directory of the server and the command that the tests start.
 binaries=$target/debug
 
-# Debian installs the Kerberos KDC and ClickHouse outside the path of an ordinary user.
+# Debian installs the Kerberos KDC, logrotate and ClickHouse outside the path of an ordinary user.
 PATH=$PATH:/usr/sbin
 
 # What the stages need from Debian, each as NEED=PACKAGE. `make test` needs only the first list.
@@ -24,7 +24,7 @@ other_packages=(
   promtool=prometheus jq=jq curl=curl podman=podman docker-registry=docker-registry faketime=faketime ss=iproute2
   skopeo=skopeo make=make chromium=chromium font=fonts-dejavu-core iptables=iptables npm=npm
   krb5kdc=krb5-kdc kadmin.local=krb5-admin-server kinit=krb5-user libzookeeper=libzookeeper-mt-dev
-  unzip=unzip zstd=zstd bzip2=bzip2
+  unzip=unzip zstd=zstd bzip2=bzip2 logrotate=logrotate
 )
 # Only the stage `vm` needs these.
 vm_packages=(debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86)
@@ -106,7 +106,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     fuzz) needs=(g++) ;;
     kazoo) needs=(python3 g++ krb5kdc kadmin.local kinit krb5-config) ;;
     interop | interop_long)
-      needs=(Linux javac mvn python3 python3-venv python3-dev promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config chromium)
+      needs=(Linux javac mvn python3 python3-venv python3-dev promtool curl ss faketime g++ krb5kdc kadmin.local kinit krb5-config chromium logrotate)
       [[ $1 = interop ]] || needs+=(root seaweedfs)
       ;;
   esac

@@ -30,6 +30,7 @@ mod leases;
 mod limits;
 mod linearizability;
 mod locks;
+mod logrotate;
 mod metrics;
 mod migration;
 mod network_faults;

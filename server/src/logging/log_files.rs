@@ -1,6 +1,6 @@
 //! Sends the log and the audit log to files of a limited size, if variables name such files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
@@ -21,6 +21,10 @@ pub(super) const AUDIT_FILE: &str = "ZAB_AUDIT_LOG_FILE";
 const DEFAULT_BYTES: usize = 64 << 20;
 /// Apache ZooKeeper keeps as many old files of its audit log.
 const DEFAULT_COUNT: usize = 10;
+
+/// An archive is `NAME.zab-000001`. logrotate renames and overwrites `NAME.1`, and with `dateext`
+/// also names with a date.
+const ARCHIVE_PREFIX: &str = "zab-";
 
 static LOG: OnceLock<LogFile> = OnceLock::new();
 static AUDIT: OnceLock<LogFile> = OnceLock::new();
@@ -110,27 +114,32 @@ impl LogFile {
         Ok(())
     }
 
-    /// Renames the file to `NAME.1`, and moves each older one up to the first free number.
-    /// logrotate may have left both a plain and a compressed file with one number.
+    /// Renames the file to the archive with the next number, and deletes the oldest archives.
     fn rotate(&self) -> io::Result<()> {
-        let old = |number: usize| {
-            let plain = self.path.with_added_extension(number.to_string());
-            [plain.with_added_extension("gz"), plain]
-        };
-        let metadata = self.path.metadata()?;
-        // logrotate deletes `NAME.1` when it has compressed it, so that name must not be reused
-        // before. An interrupted logrotate leaves both files, so the wait has a limit.
-        if old(1).iter().all(|it| it.exists()) && metadata.len() / 2 < self.bytes_max {
-            return Ok(());
-        }
-        let used = (1..).take_while(|number| old(*number).iter().any(|it| it.exists())).count();
-        for number in (1..=used).rev() {
-            for (from, to) in old(number).iter().zip(old(number + 1)).filter(|it| it.0.exists()) {
-                if number < self.count { fs::rename(from, to) } else { fs::remove_file(from) }?;
-            }
-        }
-        fs::rename(&self.path, self.path.with_added_extension("1"))?;
-        self.open()?.set_permissions(metadata.permissions())
+        let numbers = self.archive_numbers()?;
+        let permissions = self.path.metadata()?.permissions();
+        let next = numbers.last().map_or(1, |it| it.saturating_add(1));
+        fs::rename(&self.path, self.archive(next))?;
+        self.open()?.set_permissions(permissions)?;
+        let older = numbers.iter().rev().map(|it| self.archive(*it)).filter(|it| it.exists());
+        older.skip(self.count - 1).try_for_each(fs::remove_file)
+    }
+
+    /// The padding lets the names sort by age.
+    fn archive(&self, number: u64) -> PathBuf {
+        self.path.with_added_extension(format!("{ARCHIVE_PREFIX}{number:06}"))
+    }
+
+    /// Returns the numbers in use. They include those of archives to which another program has
+    /// added an extension such as `.gz`, because it would overwrite them if a number were reused.
+    fn archive_numbers(&self) -> io::Result<BTreeSet<u64>> {
+        let prefix = self.path.with_added_extension(ARCHIVE_PREFIX);
+        let prefix = prefix.to_string_lossy();
+        let entries = fs::read_dir(self.path.parent().unwrap_or(&self.path))?.flatten();
+        let numbers = entries.filter_map(|entry| {
+            entry.path().to_string_lossy().strip_prefix(&*prefix)?.split('.').next()?.parse().ok()
+        });
+        Ok(numbers.collect())
     }
 }
 

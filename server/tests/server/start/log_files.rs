@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
 
 use client::{Acl, Client, CreateMode};
 
@@ -18,6 +19,16 @@ fn create(numbers: std::ops::Range<u32>) {
     });
 }
 
+/// Returns the files that match `NAME.*`, sorted by name.
+fn archives(installation: &Installation, name: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(installation.0.path().join("logs")).unwrap().flatten();
+    let files =
+        files.filter(|it| it.file_name().to_string_lossy().starts_with(&format!("{name}.")));
+    let mut paths = Vec::from_iter(files.map(|it| it.path()));
+    paths.sort();
+    paths
+}
+
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
 fn script_rotates_both_logs_although_an_administrator_changes_old_files() {
@@ -29,18 +40,15 @@ fn script_rotates_both_logs_although_an_administrator_changes_old_files() {
     installation.wait_until_serving();
     fs::set_permissions(path("zab_audit.log"), fs::Permissions::from_mode(0o600)).unwrap();
     create(0..10);
-    fs::remove_file(path("zab_audit.log.1")).unwrap();
-    create(10..20);
-    fs::write(path("zab_audit.log.1.gz"), "").unwrap();
-    create(20..25);
-    fs::remove_file(path("zab_audit.log.1.gz")).unwrap();
-    create(25..45);
+    fs::remove_file(archives(&installation, "zab_audit.log").last().unwrap()).unwrap();
+    create(10..45);
     installation.expect("stop", true, "STOPPED");
     assert_eq!(path("zab_audit.log").metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     let [log, audit] = ["zookeeper-u-server-h.out", "zab_audit.log"].map(|name| {
-        assert!(!path(&format!("{name}.3")).exists());
-        [".1", ""].map(|it| fs::read_to_string(path(&format!("{name}{it}"))).unwrap()).concat()
+        let archives = archives(&installation, name);
+        assert_eq!(archives.len(), 2, "{archives:?}");
+        [&archives[1], &path(name)].map(|it| fs::read_to_string(it).unwrap()).concat()
     });
     assert!(log.contains("stopped") && !log.contains("operation="), "{log}");
     assert!(audit.contains("znode=/44\t") && audit.len() < 1500, "{audit}");
@@ -60,23 +68,26 @@ fn unusable_log_variable_stops_the_start() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux, like zkServer.sh")]
-fn rotation_goes_on_after_logrotate_has_compressed_with_a_delay() {
+fn rotation_deletes_only_its_own_archives_and_reuses_no_number() {
     let installation = Installation::serving(
-        "ZAB_AUDIT_ENABLE=true ZAB_LOG_FILE_BYTES=500 ZAB_LOG_FILE_COUNT=99 USER=u HOSTNAME=h",
+        "ZAB_AUDIT_ENABLE=true ZAB_LOG_FILE_BYTES=500 ZAB_LOG_FILE_COUNT=1 USER=u HOSTNAME=h",
     );
-    // logrotate moves the compressed files up, and leaves the server's own where they are.
-    let old = ["1", "1.gz", "2", "2.gz", "3", "4.gz"];
-    old.iter().for_each(|it| installation.write(&format!("logs/zab_audit.log.{it}"), it));
+    let others = ["1", "1.gz", "2", "2027-01-04", "20270104.gz", "zab-1", "zab-999999.gz", "zab-x"];
+    for extension in others.iter().chain(&["zab-000002"]) {
+        installation.write(&format!("logs/zab_audit.log.{extension}"), extension);
+    }
     installation.expect("start", true, "STARTED");
     installation.wait_until_serving();
     create(0..30);
     installation.expect("stop", true, "STOPPED");
-    let files = fs::read_dir(installation.0.path().join("logs")).unwrap().flatten();
-    let files = files.filter(|it| it.file_name().to_string_lossy().starts_with("zab_audit"));
-    let texts = Vec::from_iter(files.map(|it| fs::read_to_string(it.path()).unwrap()));
-    assert!(old.iter().all(|old| texts.iter().any(|it| it == old)), "{texts:?}");
-    assert!(texts.iter().all(|it| it.len() < 1200 && !it.contains("failed")), "{texts:?}");
-    assert_eq!(texts.concat().matches("operation=create").count(), 30);
+    let mut own = archives(&installation, "zab_audit.log");
+    for extension in others {
+        let path = installation.0.path().join(format!("logs/zab_audit.log.{extension}"));
+        assert_eq!(fs::read_to_string(&path).unwrap(), extension);
+        own.retain(|it| *it != path);
+    }
+    let [own] = &own[..] else { panic!("{own:?}") };
+    assert!(own.to_string_lossy().contains(".log.zab-10000"), "{own:?}");
 }
 
 #[test]
