@@ -176,9 +176,9 @@ fn full_tree_gives_only_clickhouse_a_code_that_its_older_releases_know() {
     for (lines, probe, is_served) in [
         ("", "/keeper/feature_flags", false),
         (ENABLED, "/keeper/feature_flags", true),
-        ("", "/apps/root/keeper/feature_flags", false),
-        (ENABLED, "/root/keeper/feature_flags", false),
-        (ENABLED, "/root/keeper/api_version", false),
+        ("", "/apps/orders/keeper/feature_flags", false),
+        (ENABLED, "/orders/keeper/feature_flags", false),
+        (ENABLED, "/orders/keeper/api_version", false),
     ] {
         let server = Server::start(&format!("{lines}zab.treeBytes=1048576"));
         let (mut session, value) = (Session::anonymous(&server), "v".repeat(500_000));
