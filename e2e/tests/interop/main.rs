@@ -8,6 +8,7 @@
 
 mod abuse;
 mod admin_server;
+mod apache_learners;
 mod auth_providers;
 mod backup;
 mod catching_up;
@@ -30,6 +31,7 @@ mod leases;
 mod limits;
 mod linearizability;
 mod locks;
+mod logrotate;
 mod metrics;
 mod migration;
 mod network_faults;
