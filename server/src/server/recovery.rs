@@ -134,7 +134,9 @@ fn open_store(
             "moved redundant log files from dataDir to {directory}, which you can delete"
         );
     }
-    let disk = Arc::new(disk);
+    // No cron job reaches a stopped pod, and after a rollback to a release without links, nothing
+    // in the pod could free their space.
+    let disk = Arc::new(if config.directives.is_some() { disk.without_links() } else { disk });
     if process.features.trust_empty_snapshot && store::trust_empty_snapshot(disk.clone())? {
         tracing::warn!("the data has no snapshot; snapshot.trust.empty adds one of the empty tree");
     }

@@ -119,7 +119,7 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Any error from the operating system. The error is fatal.
     fn sync_dir(&self, dir: Dir) -> io::Result<()>;
 
-    /// Returns the log directory, if this disk changes a real file system.
+    /// Returns the log directory, if this disk keeps hard links to its files.
     fn real_log_directory(&self) -> Option<&Path> {
         None
     }

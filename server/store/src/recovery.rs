@@ -453,7 +453,11 @@ fn extend_recent(files: &Files, older: &[Zxid], base: Zxid, recent: &mut RecentT
         if recent.free_bytes() <= recent.bytes_max / 4 {
             return Ok(());
         }
-        let mut reader = Reader::open(files, &segment::name(*first))?;
+        let mut reader = match Reader::open(files, &segment::name(*first)) {
+            // A cleanup script may be running.
+            Err(error) if error.is_not_found() => return Ok(()),
+            reader => reader?,
+        };
         let mut earlier = RecentTxns::new(recent.free_bytes());
         while let Some(record) = reader.next()? {
             earlier.push(record.zxid, record.payload);

@@ -329,7 +329,9 @@ impl Store {
             let damaged = history_generation.advance();
             store.cursors.clear();
             // The truncation or the reload after it reports a file that is still missing.
-            let _ = store.maintenance().restore_history(&damaged, &mut Vec::new());
+            if store.files.renew_locks() {
+                let _ = store.maintenance().restore_history(&damaged, &mut Vec::new());
+            }
             store.check_can_truncate_to(after)?;
             // Remove the snapshots before the log records, so that the remaining log always covers
             // the remaining snapshots.

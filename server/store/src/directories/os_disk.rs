@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt as _, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use crate::directories::placement::{self, LOCK_NAME, TEMPORARY, VERSION_DIR};
 use crate::disk::{Dir, Disk, File, fill};
 use crate::error::{Error, LOCKED, Result};
-use crate::log::links::Links;
+use crate::log::links::{Links, identity};
 use crate::log::segment;
 use crate::log::txn_log::PREPARED;
 
@@ -25,17 +25,11 @@ pub struct OsDisk {
     log: PathBuf,
     copied_logs: Option<PathBuf>,
     restored: Vec<PathBuf>,
+    has_links: bool,
     /// The identities of the data directory, and of the log directory if it is another one.
-    directories: Vec<Option<Identity>>,
+    directories: Vec<Option<(u64, u64)>>,
     /// The lock files of those directories.
     locks: Mutex<Locks>,
-}
-
-/// The device and the inode of a file.
-type Identity = (u64, u64);
-
-fn identity(metadata: io::Result<fs::Metadata>) -> Option<Identity> {
-    metadata.ok().map(|it| (it.dev(), it.ino()))
 }
 
 /// How often a lock file is touched. A script that deletes by age then never empties `version-2`,
@@ -77,7 +71,13 @@ impl OsDisk {
         let restored =
             Links(&log).restore().map_err(Error::io("restore deleted files in", &log))?;
         let copied_logs = placement::quarantine_copied_logs(data_dir, log_dir)?;
-        Ok(Self { home, data, log, copied_logs, restored, directories, locks })
+        Ok(Self { home, data, log, copied_logs, restored, has_links: true, directories, locks })
+    }
+
+    /// Creates no hard links to the log files, which only protect them from cleanup scripts.
+    #[must_use]
+    pub fn without_links(self) -> Self {
+        Self { has_links: false, ..self }
     }
 
     /// Returns the deleted files that [`open`](Self::open) has restored.
@@ -269,7 +269,7 @@ impl Disk for OsDisk {
         Links(&self.log).remove(from)?;
         fs::rename(self.path(dir, from), self.path(dir, to))?;
         // The periodic check reports a file system without links.
-        let _ = Links(&self.log).add(to);
+        let _ = self.real_log_directory().map(|it| Links(it).add(to));
         Ok(())
     }
 
@@ -288,7 +288,7 @@ impl Disk for OsDisk {
     }
 
     fn real_log_directory(&self) -> Option<&Path> {
-        Some(&self.log)
+        self.has_links.then_some(&self.log)
     }
 
     fn renew_locks(&self) -> bool {

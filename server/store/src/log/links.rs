@@ -12,12 +12,14 @@
 //! A link only fills a gap before a log file that is still there. That file proves that the links
 //! belong to the same history. An administrator who deletes the newest file, or all, means it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+
+use zab::Zxid;
 
 use crate::files::Files;
 use crate::log::log_marker::MARKER;
@@ -40,9 +42,14 @@ const FIRST_RECORD: Range<u64> =
 pub(crate) struct Links<'a>(pub(crate) &'a Path);
 
 impl<'a> Links<'a> {
-    /// Returns `None` for a disk that is not a real file system.
+    /// Returns `None` for a disk that keeps no links.
     pub(crate) fn of(files: &'a Files) -> Option<Self> {
         files.real_log_directory().map(Self)
+    }
+
+    /// Returns the links from when the log was in `dataDir`, if it is elsewhere now.
+    pub(crate) fn former(self, data: &'a Path) -> Option<Self> {
+        (!is_same_file(self.0, data)).then_some(Self(data))
     }
 
     fn directories(self) -> [PathBuf; 2] {
@@ -64,10 +71,9 @@ impl<'a> Links<'a> {
     pub(crate) fn add(self, name: &str) -> io::Result<()> {
         let Some(link) = link_name(name) else { return Ok(()) };
         let file = self.0.join(name);
-        let identity = |path: &Path| path.metadata().map(|it| (it.dev(), it.ino()));
-        let wanted = identity(&file)?;
+        file.metadata()?;
         let [outside, inside] = self.directories().map(|it| it.join(link));
-        if [&outside, &inside].iter().any(|it| identity(it).is_ok_and(|it| it == wanted)) {
+        if [&outside, &inside].iter().any(|it| is_same_file(it, &file)) {
             return Ok(());
         }
         // A copy of the whole directory has separate files in place of links.
@@ -85,8 +91,11 @@ impl<'a> Links<'a> {
     pub(crate) fn remove(self, name: &str) -> io::Result<()> {
         let Some(link) = link_name(name) else { return Ok(()) };
         for directory in self.directories() {
-            if fs::remove_file(directory.join(link)).is_ok() {
-                fs::File::open(directory)?.sync_all()?;
+            match fs::remove_file(directory.join(link)) {
+                Ok(()) => fs::File::open(directory)?.sync_all()?,
+                // A link that stayed would bring its file back.
+                Err(error) if directory.join(link).exists() => return Err(error),
+                Err(_) => {}
             }
         }
         Ok(())
@@ -99,20 +108,37 @@ impl<'a> Links<'a> {
 
     /// Returns the links of the deleted files that belong before a remaining log file.
     pub(crate) fn deleted(self) -> BTreeMap<String, PathBuf> {
-        let mut links = self.list();
-        let newest = links.keys().filter_map(|name| segment::zxid_of(name)).max();
-        let is_same = |(name, link): &(&String, &PathBuf)| {
-            first_record(link).is_some_and(|it| first_record(&self.0.join(name)) == Some(it))
+        let links = self.list();
+        let mut deleted = links.clone();
+        deleted.retain(|name, _| !self.0.join(name).exists());
+        if deleted.is_empty() {
+            return deleted;
+        }
+        let entries = fs::read_dir(self.0).into_iter().flatten().flatten();
+        let remaining = BTreeSet::from_iter(
+            entries.filter_map(|it| segment::zxid_of(it.file_name().to_str()?)),
+        );
+        // `None` for a file without a link.
+        let compare = |first: &Zxid, is_same: fn(&Path, &Path) -> bool| {
+            let name = segment::name(*first);
+            links.get(&name).map(|link| is_same(link, &self.0.join(name)))
         };
-        let remaining = links.iter().filter(is_same).filter_map(|it| segment::zxid_of(it.0)).max();
-        links.retain(|name, _| {
-            let belongs = match segment::zxid_of(name) {
-                Some(first) => Some(first) < remaining,
-                None => remaining.is_some() && remaining == newest,
-            };
-            belongs && !self.0.join(name).exists()
+        // A copy has other inodes. It may be a peer's, whose older files are cut elsewhere, so its
+        // first record vouches only for what comes before all of its files.
+        let is_linked = |first: &Zxid| match remaining.first() == Some(first) {
+            true => compare(first, has_same_first_record) == Some(true),
+            false => compare(first, is_same_file) == Some(true),
+        };
+        let is_replaced = |first: &Zxid| compare(first, is_same_file) == Some(false);
+        let newest = links.keys().filter_map(|name| segment::zxid_of(name)).max();
+        deleted.retain(|name, _| match segment::zxid_of(name) {
+            Some(first) => {
+                remaining.range(first..).next().is_some_and(is_linked)
+                    && !remaining.range(..first).next_back().is_some_and(is_replaced)
+            }
+            None => newest.as_ref().is_some_and(is_linked),
         });
-        links
+        deleted
     }
 
     /// Gives the [deleted](Self::deleted) files their names back, and returns their paths.
@@ -137,8 +163,20 @@ fn link_name(name: &str) -> Option<&str> {
     }
 }
 
-fn first_record(path: &Path) -> Option<Vec<u8>> {
-    let mut bytes = vec![0; FIRST_RECORD.count()];
-    fs::File::open(path).ok()?.read_exact_at(&mut bytes, FIRST_RECORD.start).ok()?;
-    Some(bytes)
+/// Returns the device and the inode of a file.
+pub(crate) fn identity(metadata: io::Result<fs::Metadata>) -> Option<(u64, u64)> {
+    metadata.ok().map(|it| (it.dev(), it.ino()))
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    identity(one.metadata()).is_some_and(|it| identity(other.metadata()) == Some(it))
+}
+
+fn has_same_first_record(one: &Path, other: &Path) -> bool {
+    let read = |path: &Path| {
+        let mut bytes = vec![0; FIRST_RECORD.count()];
+        fs::File::open(path).ok()?.read_exact_at(&mut bytes, FIRST_RECORD.start).ok()?;
+        Some(bytes)
+    };
+    read(one).is_some_and(|it| read(other) == Some(it))
 }

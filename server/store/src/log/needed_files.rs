@@ -59,12 +59,16 @@ impl NeededFiles {
         }
         let Some(links) = Links::of(files) else { return Ok(()) };
         let names = Vec::from_iter(logs.iter().map(|it| segment::name(*it)).chain([MARKER.into()]));
+        // Remove first. Beside a new link, those of another history would look valid after a crash.
+        let removed = links.retain(|name| names.iter().any(|it| it == name));
+        removed.map_err(Error::io("remove the links of", links.0))?;
         for name in &names {
             // The periodic check reports a file system without links.
             let _ = links.add(name);
         }
-        let removed = links.retain(|name| names.iter().any(|it| it == name));
-        removed.map_err(Error::io("remove the links of", links.0))
+        // These cost only space if they stay.
+        let _ = links.former(&files.path(Dir::Data, "")).map(|it| it.retain(|_| false));
+        Ok(())
     }
 
     /// Adds a file that has just got its name.

@@ -234,6 +234,43 @@ fn links_of_another_history_are_not_used() {
 }
 
 #[test]
+fn links_are_not_mixed_into_the_files_of_a_peer() {
+    let mut fixture = Fixture::new(false);
+    let (mut peer, newest) = (Fixture::new(false), fixture.last);
+    // The peer has the same transactions and the same newest file, but cut its log elsewhere.
+    peer.store().truncate(Zxid::new(Epoch(1), 2)).unwrap();
+    for (zxid, payload) in fixture.store().read_after(Zxid::new(Epoch(1), 2), usize::MAX).unwrap() {
+        if zxid == newest {
+            peer.store().roll().unwrap();
+        }
+        peer.store().append(zxid, &payload).unwrap();
+    }
+    peer.store().sync().unwrap();
+    fixture.run(&format!("rm -f ./* && cp {}/* .", peer.in_log("version-2").display()));
+    fixture.assert_complete();
+    assert!(!fixture.in_log("version-2/log.100000004").exists());
+}
+
+#[test]
+fn copy_without_hard_links_has_the_deleted_files() {
+    let mut fixture = Fixture::new(false);
+    fixture.store = None;
+    fixture.run(KEEP_THREE);
+    fixture.run("cd ../.. && cp -r data copy && rm -r data && mv copy data");
+    fixture.assert_complete();
+}
+
+#[test]
+fn links_are_released_when_the_log_moves() {
+    let mut fixture = Fixture::new(false);
+    fixture.store = None;
+    fixture.run("mkdir -p ../../wal/version-2 && mv log.* zab-log ../../wal/version-2");
+    fixture.has_log_dir = true;
+    fixture.assert_complete();
+    assert_eq!(names(&fixture.home.path().join("data/zab-links")), [""; 0]);
+}
+
+#[test]
 fn links_end_with_their_snapshot_or_history() {
     let mut fixture = Fixture::new(false);
     let links = fixture.in_log("zab-links");
