@@ -1,14 +1,14 @@
 //! The desired state of an ensemble, and the terms in which plans and statuses describe it.
 
 pub(crate) mod cron;
+pub mod deadlines;
 pub mod drift;
 pub mod ownership;
 pub mod quorum;
-pub mod reasons;
 pub mod server_keys;
 
 pub mod address;
-pub mod deadlines;
+pub mod reasons;
 
 pub mod ensemble;
 pub mod standby_json;

@@ -12,22 +12,9 @@ use crate::crd::spec::{Rollout, Window};
 use crate::error::SpecError;
 use crate::model::cron::Cron;
 use crate::model::deadlines::{NEW_NODE, RETRIES, SHORT};
-use crate::model::reasons::Reason;
+use crate::model::reasons::Property;
 use crate::observed::inventory::Readiness;
 use crate::observed::server::Server;
-
-/// The waits of a planned change that has not finished, or that cannot be seen now.
-const UNFINISHED: [Reason; 9] = [
-    Reason::InvalidSpec,
-    Reason::NodeCordoned,
-    Reason::ObjectsUnknown,
-    Reason::RollingRestart,
-    Reason::RolloutPaused,
-    Reason::StorageClassChanging,
-    Reason::StorageClassUnproven,
-    Reason::TlsChanging,
-    Reason::WaitingForSite,
-];
 
 /// Says that no window is open. It is displayed as a clause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +65,7 @@ pub fn is_skipped(rollout: &Rollout, recorded: Option<&str>) -> bool {
 
 /// Whether the changes that have skipped the windows are over, as far as `waits` shows.
 pub fn are_changes_done(waits: &[Wait]) -> bool {
-    !waits.iter().any(|wait| UNFINISHED.contains(&wait.reason))
+    !waits.iter().any(|wait| wait.reason.is(Property::Unfinished))
 }
 
 /// Whether `server`, which has had its state for `age`, is down and does not come back by itself.

@@ -1,6 +1,6 @@
 //! The rule behind `Stalled`: any wait or error that makes no progress past its deadline sets it.
 //!
-//! This module lists the waits and errors of a reconcile. `deadlines` has the deadline and the next
+//! This module lists the waits and errors of a reconcile. `reasons` has the deadline and the next
 //! action of each, and `timers` measures the time without progress.
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::crd::spec::Mode;
 use crate::model::deadlines::{
     self, CHECK_STEP, CHECK_WRITERS, NEW_NODE, RETRIES, Rule, SHORT, START,
 };
-use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::reasons::{ConditionStatus, ConditionType, Property, Reason};
 use crate::model::timers::{Cause, Milestone, Observation, Progress, Subject};
 use crate::observed::memory::Memory;
 use crate::observed::quorum_view::QuorumView;
@@ -79,8 +79,7 @@ fn causes(report: &Report, outcome: &Outcome) -> Vec<Cause> {
 /// Returns a wait for unfinished work that the plan gives no reason for, so that this work has a
 /// deadline too.
 fn unexplained(report: &Report) -> Option<Wait> {
-    let explain_nothing = [Reason::CaOverlap, Reason::WaitingForWindow];
-    if report.waits.iter().any(|wait| !explain_nothing.contains(&wait.reason)) {
+    if report.waits.iter().any(|wait| !wait.reason.is(Property::Background)) {
         return None;
     }
     match (&report.rollout.phase, &report.membership, down(report)) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::persisted_state;
-use crate::model::reasons::Reason;
+use crate::model::reasons::{Property, Reason};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
@@ -46,8 +46,6 @@ const FROM_TIE_BREAKER: Policy = Policy {
     stable_period: Duration::ZERO,
     backoff_seconds_min: 15,
 };
-/// The waits that can last for days, during which the servers do not change.
-const LONG_WAITS: [Reason; 2] = [Reason::NodeCordoned, Reason::WaitingForWindow];
 /// The limit of the delay, which doubles with each transfer. Older transfers are ignored.
 const BACKOFF_SECONDS_MAX: i64 = 86_400;
 
@@ -62,7 +60,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     }
     let is_steady = is_free
         && site_gate::rolling_site(context).is_none()
-        && builder.waits.iter().all(|wait| LONG_WAITS.contains(&wait.reason))
+        && builder.waits.iter().all(|wait| wait.reason.is(Property::Steady))
         && rollout.phase.is_at_rest()
         && *context.membership == Membership::InSync
         && leader_view.synced == leader_view.voters

@@ -3,7 +3,7 @@
 use super::finding::{Finding, all_servers_are, unknown_finding};
 use super::standby;
 use crate::crd::ZabClusterStatus;
-use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::reasons::{ConditionStatus, ConditionType, Property, Reason};
 use crate::observed::server::{Server, not_up_message};
 use crate::outcome::Outcome;
 use crate::plan::format::counted;
@@ -13,16 +13,6 @@ use crate::plan::step::Step;
 use crate::plan::timing::{LOST_SECONDS, STUCK_SECONDS};
 use crate::plan::{Plan, Report};
 use crate::status::stalls;
-
-/// The waits of changes that continue although all servers run the target revision.
-const GRADUAL_CHANGES: [Reason; 6] = [
-    Reason::NodeCordoned,
-    Reason::ReplacingVolumes,
-    Reason::RollingRestart,
-    Reason::StorageClassChanging,
-    Reason::StorageClassUnproven,
-    Reason::TlsChanging,
-];
 
 pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
     let (type_, report) = (ConditionType::Progressing, &plan.report);
@@ -57,11 +47,9 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
     // A renewal must not make the ensemble unready. `CertificatesValid` reports it.
     let is_applying = !is_postponed && !outcome.done.iter().all(Step::is_for_certificates);
     let elections = status.rollout.as_ref().map_or(0, |rollout| rollout.elections);
+    let gradual = report.waits.iter().find(|wait| wait.reason.is(Property::Progressing));
     match &rolling.phase {
-        phase
-            if let Some(wait) =
-                report.wait(&GRADUAL_CHANGES).filter(|_| phase.is_at_rest() && report.formed) =>
-        {
+        phase if let Some(wait) = gradual.filter(|_| phase.is_at_rest() && report.formed) => {
             Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait)
         }
         Phase::Rolling | Phase::Cordoned => finding(
