@@ -51,6 +51,7 @@ mod report;
 pub mod final_check;
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -69,6 +70,7 @@ use crate::observed::quorum_view::{self, QuorumView};
 use crate::observed::server::Server;
 use bootstrap::{existing_volumes, site, standby_record};
 use context::PlanContext;
+use gate::Change;
 use members::{
     addresses, directives, leader_placement, persisted_state, promotion, scaling, standby,
     volume_copies,
@@ -352,12 +354,7 @@ fn next_steps(
             // Planned before `change_servers` and separately, so that a failed repair blocks none
             // of its steps.
             builder.steps.extend(password::repair(context));
-            let is_idle = change_servers(context, rollout, provisioned, builder);
-            restarting::report_window(context, rollout, builder);
-            let before = builder.steps.len();
-            lost_volumes::plan(context, rollout, is_idle, builder);
-            let is_idle = is_idle && builder.steps.len() == before;
-            volume_replacement::plan(context, rollout, is_idle, builder);
+            change_servers(context, rollout, provisioned, builder);
             volume_replacement::protect_deleted_volumes(context, builder);
             new_claims::create(context.servers, &desired.storage, inventory, builder);
             provision::clean_up(context, rollout, builder);
@@ -377,36 +374,15 @@ fn next_steps(
     volumes
 }
 
-/// A kind of change to the servers.
-#[derive(Clone, Copy)]
-enum Change {
-    /// The restart of a server whose startup directives have changed.
-    Directives,
-    /// The addition or removal of voters.
-    Members,
-    /// The restart of one server, which this function plans.
-    Restart(fn(&PlanContext<'_>, &RolloutState, &mut PlanBuilder)),
-}
-
-/// The changes that exclude each other, in order of priority. A reconcile plans only the first that
-/// has work. [`restart_comes_first`] is the one exception to this order.
-const PRIORITY: [Change; 5] = [
-    Change::Directives,
-    Change::Members,
-    Change::Restart(restarting::plan),
-    Change::Restart(password::restart),
-    Change::Restart(restart_requests::plan),
-];
-
-/// Plans at most one change from [`PRIORITY`]. All of them wait for a recovery, a restore and a
-/// promotion, and require that the objects which pods depend on are up to date. Returns whether
-/// they are, and nothing was planned.
+/// Plans the first [`Change`] that has work. All of them wait for a recovery, a restore and a
+/// promotion, and require that the objects which pods depend on are up to date.
+/// [`restart_comes_first`] is the one exception to their order.
 fn change_servers(
     context: &PlanContext<'_>,
     rollout: &RolloutState,
     provisioned: Provisioned,
     builder: &mut PlanBuilder,
-) -> bool {
+) {
     // A restart is collected separately, because it must follow the write of the members ConfigMap.
     let (mut own, mut restart) = (PlanBuilder::default(), PlanBuilder::default());
     let mut updates = persisted_state::StateUpdates {
@@ -418,7 +394,7 @@ fn change_servers(
         standby: standby::plan(context, &mut own),
     };
     let refreshes = updates.standby.as_ref().map(|next| &next.standby).or(context.standby);
-    let refreshes = refreshes.map(|standby| promotion::refresh_volumes(context, standby));
+    let mut refreshes = refreshes.map(|standby| promotion::refresh_volumes(context, standby));
     // Clients are waiting, and every server must report its history.
     let is_detaching = context.standby.is_some_and(|it| it.directive == Directive::Detach);
     let is_prepared = provisioned == Provisioned::Yes
@@ -429,11 +405,19 @@ fn change_servers(
         && updates.directives == context.directives();
     // An invalid spec does not define the desired members.
     let may_scale = context.desired.problem.is_none() && !restart_comes_first(context, rollout);
-    for change in PRIORITY {
-        let is_idle =
-            own.steps.is_empty() && updates.members.is_empty() && restart.steps.is_empty();
+    for change in Change::ALL {
+        let has_work = !own.steps.is_empty() || !restart.steps.is_empty();
+        let is_idle = is_prepared && !has_work && updates.members.is_empty();
         match change {
-            _ if !is_prepared || !is_idle => break,
+            Change::MemberTable => {
+                persisted_state::plan(context, rollout, take(&mut updates), &mut own);
+                own.append(take(&mut restart));
+                own.steps.extend(refreshes.take().into_iter().flatten());
+                restarting::report_window(context, rollout, &mut own);
+            }
+            Change::LostVolumes => lost_volumes::plan(context, rollout, is_idle, &mut own),
+            Change::StorageClass => volume_replacement::plan(context, rollout, is_idle, &mut own),
+            _ if !is_idle => {}
             Change::Directives => own.steps.extend(directives::restart(context, rollout)),
             Change::Members if !may_scale => {}
             Change::Members => {
@@ -442,15 +426,28 @@ fn change_servers(
                     Some(standby) => standby::scale(context, standby, &mut own),
                 };
             }
-            Change::Restart(plan) => plan(context, rollout, &mut restart),
+            Change::Rollout | Change::Password | Change::RolloutRestart => {
+                plan_restart(*change, context, rollout, &mut restart);
+            }
         }
     }
-    persisted_state::plan(context, rollout, updates, &mut own);
-    own.append(restart);
-    own.steps.extend(refreshes.into_iter().flatten());
-    let is_idle = is_prepared && own.steps.is_empty();
     builder.append(own);
-    is_idle
+}
+
+/// Plans `change` if it is a restart, and `builder` has none yet.
+fn plan_restart(
+    change: Change,
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    builder: &mut PlanBuilder,
+) {
+    match change {
+        _ if !builder.steps.is_empty() => {}
+        Change::Rollout => restarting::plan(context, rollout, builder),
+        Change::Password => password::restart(context, rollout, builder),
+        Change::RolloutRestart => restart_requests::plan(context, rollout, builder),
+        _ => {}
+    }
 }
 
 /// Whether restarts take priority over a membership change because the leader is rejecting
@@ -461,11 +458,7 @@ fn restart_comes_first(context: &PlanContext<'_>, rollout: &RolloutState) -> boo
         return false;
     }
     let mut trial = PlanBuilder::default();
-    for change in PRIORITY {
-        if let (Change::Restart(plan), true) = (change, trial.steps.is_empty()) {
-            plan(context, rollout, &mut trial);
-        }
-    }
+    Change::ALL.iter().for_each(|change| plan_restart(*change, context, rollout, &mut trial));
     let is_restarted = |id: ServerId| {
         rollout.updated.contains(&id)
             || timing::restarting(context).is_some_and(|server| server.member.id == id)

@@ -46,8 +46,7 @@ impl PoolState {
             servers: &self.servers,
             is_pool: true,
             voters: voters.all_servers().collect(),
-            is_rolling: false,
-            is_scaling: false,
+            in_progress: BTreeSet::new(),
             suspects_write_loss: voters.rollout.suspects_write_loss(),
             outdated_zones: BTreeSet::new(),
         }

@@ -5,6 +5,7 @@
 //! server or transfer leadership need the resulting [`Permit`], which no other module can create.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use super::majority::{self, Shortfall};
@@ -12,7 +13,7 @@ use super::window::{self, Closed};
 use crate::model::desired::Desired;
 use crate::model::ensemble::ZoneName;
 use crate::model::quorum::ServerId;
-use crate::model::reasons::Reason;
+use crate::model::reasons::{Reason, string_enum};
 use crate::observed::memory::Age;
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
@@ -20,6 +21,29 @@ use crate::observed::server::Server;
 /// How long a crash-looping server must stay ready to count as healthy. The kubelet resets its
 /// backoff after the same time.
 const CRASHED_READY_SECONDS: i64 = 600;
+
+string_enum! {
+    /// The changes that exclude each other, in order of priority. A reconcile plans only the first
+    /// that has work, and new volumes also wait for an earlier change that is in progress.
+    Change {
+        /// The restart of a server whose startup directives have changed.
+        Directives,
+        /// The addition or removal of voters.
+        Members,
+        /// A restart on another revision.
+        Rollout,
+        /// A restart with the new password.
+        Password,
+        /// `kubectl rollout restart`.
+        RolloutRestart,
+        /// The write of the members ConfigMap, with the outcome of the changes above.
+        MemberTable,
+        /// New volumes for a server whose own are lost, or on request.
+        LostVolumes,
+        /// A move to another storage class.
+        StorageClass,
+    }
+}
 
 /// What a restart or a transfer of leadership is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,10 +235,8 @@ pub struct Gate<'a> {
     pub is_pool: bool,
     /// The voters of all sites.
     pub voters: Vec<&'a Server>,
-    /// Whether a rollout is restarting the voters, or is paused or halted.
-    pub is_rolling: bool,
-    /// Whether the members differ from the spec.
-    pub is_scaling: bool,
+    /// The changes that are in progress, even if this reconcile has no step for them.
+    pub in_progress: BTreeSet<Change>,
     /// Whether acknowledged writes may have been lost.
     pub suspects_write_loss: bool,
     /// The zones whose StatefulSet would create a pod from an outdated template.
@@ -277,22 +299,19 @@ impl Gate<'_> {
         majority::check_deletion(self.holds.view, self.suspects_write_loss, voters, leaving)
     }
 
-    /// A rollout and a membership change come before new volumes for a server that works.
     fn check_priority(&self, disruption: Disruption, server: &Server) -> Result<(), Blocker> {
-        let (after_rollout, after_scaling) = match disruption {
-            Disruption::StorageClass => (true, true),
+        let own = match disruption {
+            Disruption::Replacement if server.is_up() => Change::LostVolumes,
             // With one of its two volumes the server cannot start, and the rollout waits for it.
-            Disruption::BegunMove => (!server.is_stopped(), true),
-            Disruption::Replacement => (server.is_up(), server.is_up()),
-            _ => (false, false),
+            Disruption::BegunMove if server.is_stopped() => Change::Rollout,
+            Disruption::StorageClass | Disruption::BegunMove => Change::StorageClass,
+            _ => return Ok(()),
         };
-        if after_rollout && self.is_rolling {
-            return Err(Blocker::new("waiting for the rollout"));
+        match self.in_progress.range(..own).next_back() {
+            Some(Change::Members) => Err(Blocker::new("waiting for the membership change")),
+            Some(_) => Err(Blocker::new("waiting for the rollout")),
+            None => Ok(()),
         }
-        if after_scaling && self.is_scaling {
-            return Err(Blocker::new("waiting for the membership change"));
-        }
-        Ok(())
     }
 
     /// Checks that `server` would be the only voter that is down, and that it may restart.

@@ -18,7 +18,7 @@ pub mod restart_requests;
 use std::collections::BTreeSet;
 
 use super::context::PlanContext;
-use super::gate::{Blocker, Disruption, Gate};
+use super::gate::{Blocker, Change, Disruption, Gate};
 use super::membership::Membership;
 use super::recovery;
 use super::templates::{self, Templates};
@@ -66,13 +66,14 @@ impl RolloutState {
     pub fn gate<'a>(&self, context: &PlanContext<'a>) -> Gate<'a> {
         let zones = context.servers.iter().map(|server| &server.member.zone);
         let is_outdated = |zone: &&_| !templates::is_applied(context, &self.templates, zone);
+        let rollout = (!self.phase.is_at_rest()).then_some(Change::Rollout);
+        let members = (*context.membership != Membership::InSync).then_some(Change::Members);
         Gate {
             holds: context.holds(),
             servers: context.servers,
             is_pool: false,
             voters: context.all_servers().collect(),
-            is_rolling: !self.phase.is_at_rest(),
-            is_scaling: *context.membership != Membership::InSync,
+            in_progress: rollout.into_iter().chain(members).collect(),
             suspects_write_loss: self.suspects_write_loss(),
             outdated_zones: zones.filter(is_outdated).collect(),
         }

@@ -12,7 +12,7 @@ use planner::observed::quorum_view::QuorumView;
 use planner::observed::server::ServerState;
 use planner::plan::Report;
 use planner::plan::gate::Disruption::{self, *};
-use planner::plan::gate::{Blocker, Gate, Holds, Permit};
+use planner::plan::gate::{Blocker, Change, Gate, Holds, Permit};
 use planner::plan::window::Closed;
 
 use crate::majority::{run, running, view};
@@ -88,13 +88,13 @@ impl State {
         let Report { desired, view, ages, servers, .. } = &self.report;
         let has = |flag| self.flags.contains(&flag);
         let closed = has("closed").then_some(Closed { until: None });
+        let changes = [("rolling", Change::Rollout), ("scaling", Change::Members)];
         let gate = Gate {
             holds: Holds { desired, view, ages, is_fenced: has("fenced"), closed },
             servers,
             is_pool: has("pool"),
             voters: servers.iter().collect(),
-            is_rolling: has("rolling"),
-            is_scaling: has("scaling"),
+            in_progress: changes.into_iter().filter(|it| has(it.0)).map(|it| it.1).collect(),
             suspects_write_loss: has("write loss"),
             outdated_zones: BTreeSet::from_iter(has("template").then_some(&None)),
         };
