@@ -31,10 +31,10 @@ pub fn events_for(
             let note = format!("Changed the membership to {}.", change.summary);
             events.push(normal(EventReason::MembersChanged, "Reconfigure", note));
         }
-        if let Step::TransferLeadership(LeaderTransfer { leader, pod, permit, .. }) = step {
-            let cause = match permit.disruption() {
-                Disruption::PreferredZone => "which is in one of spec.preferredLeaderZones",
-                Disruption::TieBreaker => "because a tie-breaker hands leadership on",
+        if let Step::TransferLeadership(LeaderTransfer { leader, pod, .. }) = step {
+            let cause = match step.disruption() {
+                Some(Disruption::PreferredZone) => "which is in one of spec.preferredLeaderZones",
+                Some(Disruption::TieBreaker) => "because a tie-breaker hands leadership on",
                 _ => "as spec.leaderTransfer requests",
             };
             let note = format!("Transferring leadership from {} to {pod}, {cause}.", leader.pod);
@@ -187,8 +187,8 @@ fn recovery(
     after: &ZabClusterStatus,
     outcome: &Outcome,
 ) -> Option<Event> {
-    let mut restarts = outcome.done.iter().filter_map(Step::restart);
-    if let Some(survivor) = restarts.find(|it| it.permit.disruption() == Disruption::Recovery) {
+    let step = outcome.done.iter().find(|it| it.disruption() == Some(Disruption::Recovery));
+    if let Some(survivor) = step.and_then(Step::restart) {
         let note = format!(
             "Recovering the ensemble from {}. Writes that existed only on other servers are lost.",
             survivor.pod

@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::status::VolumeState;
 use planner::crd::spec::ClientTlsMode;
 use planner::crd::status::Role;
-use planner::model::ensemble::{Configuration, Observer};
+use planner::model::ensemble::{Configuration, Member, Observer};
 use planner::model::quorum::ServerId;
 use planner::names::{DYNAMIC_CFG_KEY, ZOO_CFG_KEY};
 use planner::objects::config_map;
@@ -238,13 +238,8 @@ fn leadership_transfers_to_the_named_voter() {
     let reports = servers.reports(&[1, 2, 3], |all| all.iter().any(is_in_sync));
     let leader = reports.into_iter().find(is_in_sync).unwrap();
     let next = ServerId(if leader.id == ServerId(1) { 2 } else { 1 });
-    let transfer = LeaderTransfer {
-        permit: Permit::UNNEEDED_POD,
-        leader: any_leader(),
-        version: leader.configuration,
-        next,
-        pod: String::new(),
-    };
+    let permit = Permit::unneeded_pod(&Member::new(next, String::new(), None));
+    let transfer = LeaderTransfer::new(permit, any_leader(), leader.configuration);
     let address = SocketAddr::new(servers.host, servers.local(leader.id.0).client);
     block_on(members::transfer_leadership(address, &credentials(), &transfer)).unwrap();
     let reports = servers.reports(&[1, 2, 3], |all| {

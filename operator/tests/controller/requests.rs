@@ -13,11 +13,11 @@ use axum::response::Response;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::version::Info;
 use kube::{Client, Config};
+use planner::model::ensemble::Member;
 use planner::model::quorum::ServerId;
-use planner::observed::inventory::{Kind, ObjectKey};
+use planner::observed::inventory::{Kind, ObjectKey, Readiness, parse};
 use planner::outcome::{FailureKind, Outcome};
-use planner::plan::gate::Permit;
-use planner::plan::step::{Restart, Step};
+use planner::plan::step::Step;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use zab_operator::api_server;
@@ -148,13 +148,10 @@ async fn execute_with_age(
 }
 
 fn eviction() -> Step {
-    Step::Evict(Restart {
-        server: ServerId(1),
-        pod: "x-a-0".to_owned(),
-        uid: "u".to_owned(),
-        cause: "image 1 → 2".to_owned(),
-        permit: Permit::UNNEEDED_POD,
-    })
+    let (_, mut pod) = parse::pod(Default::default());
+    (pod.uid, pod.ready) = ("u".to_owned(), Readiness::Since(Default::default()));
+    let member = Member::new(ServerId(1), "x-a-0".to_owned(), None);
+    Step::Evict(Step::replace_idle(&member, &pod, "image 1 → 2").restart().unwrap().clone())
 }
 
 #[tokio::test]

@@ -50,12 +50,7 @@ pub(super) fn repairs(voters: &Report, observed: &Inventory, state: &PoolState) 
         .filter(|server| gate.holds.closed.is_some() && is_outdated(observed, state, server));
     let restart = |server: &Server| {
         let permit = gate.permit(Disruption::Revision, server).ok()?;
-        Some(Step::restart_pod(
-            permit,
-            &server.member,
-            server.live_pod()?,
-            "it is down and outdated",
-        ))
+        Some(Step::restart_pod(permit, server.live_pod()?, "it is down and outdated"))
     };
     outdated.filter_map(restart).collect()
 }

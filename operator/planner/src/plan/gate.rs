@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::majority::{self, Shortfall};
 use super::window::{self, Closed};
 use crate::model::desired::Desired;
-use crate::model::ensemble::ZoneName;
+use crate::model::ensemble::{Member, ZoneName};
 use crate::model::quorum::ServerId;
 use crate::model::reasons::{Reason, string_enum};
 use crate::observed::memory::Age;
@@ -105,17 +105,19 @@ impl Disruption {
     }
 }
 
-/// Shows that the gate has allowed a disruption.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Permit(Disruption);
+/// Shows that the gate has allowed one disruption of one server. Its step uses it up.
+#[derive(Debug)]
+pub struct Permit(Disruption, Member);
 
 impl Permit {
-    /// Deleting such a pod takes nothing away, so it never waits.
-    pub const UNNEEDED_POD: Self = Self(Disruption::Unneeded);
+    /// Deleting the pod of a non-member, or one that has never run, takes nothing away.
+    pub fn unneeded_pod(member: &Member) -> Self {
+        Self(Disruption::Unneeded, member.clone())
+    }
 
-    /// Returns what the gate has allowed.
-    pub fn disruption(self) -> Disruption {
-        self.0
+    /// Returns what the gate has allowed, and for which server.
+    pub fn into_parts(self) -> (Disruption, Member) {
+        (self.0, self.1)
     }
 }
 
@@ -287,7 +289,7 @@ impl Gate<'_> {
                 self.check_all_settled(server)?;
             }
         }
-        Ok(Permit(disruption))
+        Ok(Permit(disruption, server.member.clone()))
     }
 
     /// Checks that a majority keeps every acknowledged write without the volumes of `leaving`.

@@ -359,7 +359,7 @@ fn restart_survivor(
     }
     let cause = "it must restart as the only voter (spec.recovery)";
     let permit = gate.permit(Disruption::Recovery, server);
-    builder.steps.extend(permit.map(|it| Step::restart_pod(it, &server.member, pod, cause)));
+    builder.steps.extend(permit.map(|it| Step::restart_pod(it, pod, cause)));
 }
 
 /// Returns the survivor and its pod, if it is running and has not loaded the recovery

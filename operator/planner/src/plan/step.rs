@@ -236,8 +236,8 @@ pub struct LeaderTransfer {
     pub next: ServerId,
     /// The pod of that voter.
     pub pod: String,
-    /// What the gate has allowed.
-    pub permit: Permit,
+    /// What the gate has allowed. It is private, so that the step needs a [`Permit`].
+    disruption: Disruption,
 }
 
 /// A pod to delete so that its StatefulSet recreates it.
@@ -251,8 +251,16 @@ pub struct Restart {
     pub uid: String,
     /// The reason for the restart, for messages.
     pub cause: String,
-    /// What the gate has allowed.
-    pub permit: Permit,
+    /// What the gate has allowed. It is private, so that the step needs a [`Permit`].
+    disruption: Disruption,
+}
+
+impl LeaderTransfer {
+    /// Returns the transfer to the server of `permit`.
+    pub fn new(permit: Permit, leader: Leader, version: i64) -> Self {
+        let (disruption, Member { id: next, pod, .. }) = permit.into_parts();
+        Self { leader, version, next, pod, disruption }
+    }
 }
 
 impl Step {
@@ -285,15 +293,16 @@ impl Step {
 
     /// Returns the step that deletes a pod that belongs to no member, or that has never run.
     pub fn replace_idle(member: &Member, pod: &Pod, cause: &str) -> Self {
-        Self::restart_pod(Permit::UNNEEDED_POD, member, pod, cause)
+        Self::restart_pod(Permit::unneeded_pod(member), pod, cause)
     }
 
     /// Returns the step that restarts a server. It evicts the pod if the PodDisruptionBudget counts
     /// it. The budget would only block the repair of another pod.
-    pub fn restart_pod(permit: Permit, member: &Member, pod: &Pod, cause: &str) -> Self {
-        let (name, uid, cause) = (member.pod.clone(), pod.uid.clone(), cause.to_owned());
-        let restart = Restart { server: member.id, pod: name, uid, cause, permit };
-        match (permit.disruption(), pod.ready) {
+    pub fn restart_pod(permit: Permit, pod: &Pod, cause: &str) -> Self {
+        let (disruption, member) = permit.into_parts();
+        let (uid, cause) = (pod.uid.clone(), cause.to_owned());
+        let restart = Restart { server: member.id, pod: member.pod, uid, cause, disruption };
+        match (disruption, pod.ready) {
             (Disruption::Unneeded | Disruption::Recovery, _) | (_, Readiness::NotSince(_)) => {
                 Self::ReplaceIdle { restart, resource_version: pod.resource_version.clone() }
             }
@@ -319,6 +328,14 @@ impl Step {
             | Self::TransferLeadership(_)
             | Self::QuorumWrite(_)
             | Self::WriteShared(_) => None,
+        }
+    }
+
+    /// Returns what the gate has allowed, if the step is a restart or a transfer of leadership.
+    pub fn disruption(&self) -> Option<Disruption> {
+        match self {
+            Self::TransferLeadership(transfer) => Some(transfer.disruption),
+            _ => self.restart().map(|restart| restart.disruption),
         }
     }
 
@@ -389,8 +406,7 @@ impl Step {
 
     /// Whether the step transfers leadership to a preferred zone, or away from a tie-breaker.
     pub fn is_for_preferred_zone(&self) -> bool {
-        let requested = Disruption::RequestedTransfer;
-        matches!(self, Self::TransferLeadership(it) if it.permit.disruption() != requested)
+        matches!(self.disruption(), Some(Disruption::PreferredZone | Disruption::TieBreaker))
     }
 
     /// Whether the step writes certificates, or makes a kubelet fetch them.

@@ -113,7 +113,9 @@ impl State {
 fn spec_holds_back_only_what_can_wait() {
     let healthy = State::new();
     healthy.blocks(&[]);
-    assert!(ALL.into_iter().all(|it| healthy.permit(it).unwrap().disruption() == it));
+    let member = &healthy.report.servers[2].member;
+    let is_named = |it| healthy.permit(it).unwrap().into_parts() == (it, member.clone());
+    assert!(ALL.into_iter().all(is_named));
     let paused = healthy.with(|it| it.desired.rollout.paused = true);
     paused.blocks(&[RESTARTS, &[PreferredZone, TieBreaker]]);
     assert!(paused.down(3, Some("Error")).permit(Replacement).is_ok());

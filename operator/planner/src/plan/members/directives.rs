@@ -70,7 +70,7 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState) -> Option<Step
         };
         let disruption = if is_lifted { Disruption::Unfence } else { Disruption::Directive };
         let permit = rollout.gate(context).permit(disruption, server).ok()?;
-        Some(Step::restart_pod(permit, &server.member, pod, detail))
+        Some(Step::restart_pod(permit, pod, detail))
     })
 }
 

@@ -96,8 +96,7 @@ fn plan_requested(
         return plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder);
     };
     let permit = rollout.gate(context).permit(Disruption::RequestedTransfer, next);
-    let (version, next, pod) = (leader_view.version, next.member.id, pod.to_owned());
-    let transfer = |permit| LeaderTransfer { leader, version, next, pod, permit };
+    let transfer = |permit| LeaderTransfer::new(permit, leader, leader_view.version);
     builder.steps.extend(permit.map(transfer).map(Step::TransferLeadership));
 }
 
@@ -157,8 +156,11 @@ fn plan_preferred(
     table.leader_moved = Some(LeaderMoved { at: Time(context.now), pause_seconds });
     let purpose = format!("record the leadership transfer to server {}", next.member.id);
     builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
-    let (version, next, pod) = (leader_view.version, next.member.id, pod.clone());
-    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, permit }));
+    builder.step(Step::TransferLeadership(LeaderTransfer::new(
+        permit,
+        leader,
+        leader_view.version,
+    )));
 }
 
 /// Returns an in-sync voter that should lead instead. Only the leader's own site moves leadership.

@@ -224,7 +224,7 @@ fn restart(
     }
     let old = pod.revision.as_ref().and_then(|name| context.revision(name));
     let what = old.map_or_else(|| "its revision is unknown".to_owned(), |old| new.difference(&old));
-    Some(Step::restart_pod(permit, &server.member, pod, &format!("{what}{note}")))
+    Some(Step::restart_pod(permit, pod, &format!("{what}{note}")))
 }
 
 /// Plans the restart of `server` on its current revision, or adds a wait. `need` follows the words
@@ -254,10 +254,7 @@ pub fn restart_unchanged(
         }
         Err(it) => builder.wait_until(it.left(), Reason::RollingRestart, format!("{due}; {it}.")),
         Ok(permit) => {
-            let pod = server.pod.iter();
-            builder
-                .steps
-                .extend(pod.map(|it| Step::restart_pod(permit, &server.member, it, cause)));
+            builder.steps.extend(server.pod.as_ref().map(|it| Step::restart_pod(permit, it, cause)))
         }
     }
 }

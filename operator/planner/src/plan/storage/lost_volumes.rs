@@ -273,7 +273,7 @@ impl<'a> Group<'a> {
         // again before the data is gone.
         if (steps.is_empty() || pod.node.is_none()) && self.kept_revision(server).is_none() {
             let cause = format!("it gets empty volumes and resyncs, because {cause}");
-            steps.push(Step::restart_pod(permit, &server.member, pod, &cause));
+            steps.push(Step::restart_pod(permit, pod, &cause));
         }
         Ok(steps)
     }

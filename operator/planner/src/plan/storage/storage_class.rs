@@ -182,7 +182,7 @@ impl<'a> ClassChange<'a> {
         }
         if kept.is_empty() {
             let cause = "it gets empty volumes of the new storage class, and resyncs";
-            return Ok(vec![Step::restart_pod(permit, &next.member, live, cause)]);
+            return Ok(vec![Step::restart_pod(permit, live, cause)]);
         }
         Ok(kept.iter().map(|(name, _, volume)| Step::delete_claim(name, volume)).collect())
     }

@@ -164,7 +164,7 @@ impl World {
             Step::TransferLeadership(transfer) => {
                 self.connect(&transfer.leader)?;
                 self.authenticate(&transfer.leader)?;
-                if transfer.permit.disruption() != Disruption::TieBreaker {
+                if step.disruption() != Some(Disruption::TieBreaker) {
                     self.check_leader_transfer();
                 }
                 self.servers.transfer_leadership(self.now, transfer.version, transfer.next)
