@@ -341,7 +341,7 @@ stage_exhaustive_long() { # the exhaustive check of the consensus core with its 
   passes=1 expect_tests test_all_crates --lib -- --ignored --nocapture _within_large_bounds
 }
 stage_histories() { # 100 random operation sequences for each property of the planner, in a model of Kubernetes
-  PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- properties::
+  PROPTEST_CASES=100 expect_tests cargo test --workspace --test planner -- --include-ignored properties::
 }
 stage_histories_long() { # 2,000 sequences with new seeds for each property of the planner
   PROPTEST_RNG_SEED=$(draw_seed histories_long) PROPTEST_CASES=2000 \

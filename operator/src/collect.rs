@@ -6,6 +6,7 @@
 //! servers.
 
 mod from_backup;
+mod mount_errors;
 mod outside;
 mod volume_probe;
 
@@ -240,7 +241,10 @@ async fn servers(client: &Client, desired: &Desired, selector: &ListParams) -> [
     };
     let (observers, voters): (Vec<_>, Vec<_>) = pods.into_iter().partition(belongs_to_pool);
     let requests = [voters, observers].map(|pods| async {
-        let pods: BTreeMap<String, Pod> = pods.into_iter().map(parse::pod).collect();
+        let mut pods: BTreeMap<String, Pod> = pods.into_iter().map(parse::pod).collect();
+        let new = pods.values_mut().filter(|pod| pod.is_being_created());
+        join_all(Vec::from_iter(new.map(|pod| mount_errors::add(client, &desired.namespace, pod))))
+            .await;
         let reports = scrape_all(&pods).await;
         PodsAndReports { pods: Ok(pods), reports }
     });

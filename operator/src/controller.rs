@@ -315,7 +315,7 @@ async fn reconcile_once(cluster: &Watched, context: &Context) -> Result<Action, 
     let reconciling = reconcile(context, watched).instrument(span.clone());
     let result = tokio::time::timeout(RECONCILE_TIMEOUT, reconciling).await;
     let result = result.unwrap_or(Err(Error::Timeout(RECONCILE_TIMEOUT.as_secs())));
-    reconcile_network_policy(context, watched).instrument(span.clone()).await;
+    reconcile_network_policy(context, watched, &key).instrument(span.clone()).await;
     drop(active);
     note_result(context, watched, &result).instrument(span.clone()).await;
     let _entered = span.enter();
@@ -332,14 +332,15 @@ async fn reconcile_once(cluster: &Watched, context: &Context) -> Result<Action, 
     result
 }
 
-async fn reconcile_network_policy(context: &Context, cluster: &ZabCluster) {
-    if !manages(&context.operator, cluster) {
-        return;
-    }
+async fn reconcile_network_policy(context: &Context, cluster: &ZabCluster, key: &Key) {
+    let memory = context.memories.lock().expect("the mutex is not poisoned").get(key).cloned();
+    // Before the first reconcile, the pods are unknown.
+    let Some(memory) = memory.filter(|_| manages(&context.operator, cluster)) else { return };
     let (namespace, _lease) = context.operator.split_once('/').unwrap_or_default();
     let desired = Desired::read(cluster, &context.settings);
     let policies = &context.network_policies;
-    policies.reconcile(&context.recorder, &context.guard, (cluster, &desired), namespace).await;
+    let ensemble = (cluster, &desired, &memory.pod_networks);
+    policies.reconcile(&context.recorder, &context.guard, ensemble, namespace).await;
 }
 
 /// Requeues a failed reconcile with exponential backoff and jitter.

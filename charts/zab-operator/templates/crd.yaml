@@ -3006,6 +3006,12 @@ spec:
                     - LoadBalancer
                     type: string
                 type: object
+              skipWindowNonce:
+                description: |-
+                  An arbitrary value. Changing it lets the pool's pending change start at once, outside the
+                  ZabCluster's maintenance windows.
+                maxLength: 128
+                type: string
               storage:
                 description: |-
                   Data volume of each observer. Defaults to the ZabCluster's `spec.storage.data`. Changing
@@ -3139,6 +3145,11 @@ spec:
                   resource.
                 format: int64
                 type: integer
+              ownSkipWindowNonce:
+                description: >-
+                  The last value of the pool's own `spec.skipWindowNonce` whose change has
+                  finished.
+                type: string
               plan:
                 description: Failed steps and current waits, at most five lines.
                 items:

@@ -136,6 +136,7 @@ fn pool_states(
         PoolState {
             may_have_probe: volume_probe::may_exist(&observed.group, &pool.uid),
             skip_window_nonce: recorded.skip_window_nonce.clone(),
+            own_skip_window_nonce: recorded.own_skip_window_nonce.clone(),
             pool,
             recorded,
             servers,

@@ -282,6 +282,7 @@ fn observe(
     let all = [&servers[..], &sites.voters, &observers].concat();
     let (past, mut memory) = memory.observe(desired, &all, leader.as_ref(), clock.uptime);
     sites.shared.iter_mut().for_each(|shared| memory.observe_shared(shared, clock.uptime));
+    memory.observe_networks(inventory);
     let leader = past.steady.clone().or(leader);
     let view = match QuorumView::new(&all, leader, past.agreed_for, desired.agreement()) {
         // A site that has not joined yet has no quorum to lose, so its servers may be replaced.

@@ -69,6 +69,42 @@ async fn steady_state_makes_no_api_requests() {
     );
 }
 
+/// No watch reports events, and `rbac.secretNames` may keep the operator from reading the Secret.
+#[tokio::test]
+async fn status_shows_a_failed_mount_until_its_secret_exists() {
+    let volumes = json!([{ "name": "extra", "secret": { "secretName": "jaas" } }]);
+    let pods = json!({ "template": { "spec": { "volumes": volumes } } });
+    let (api_server, client, guard) = setup(json!({ "replicas": 3, "pods": pods })).await;
+    let (mut operator, core) = (operator(&client, &guard), "/api/v1/namespaces/ns");
+    let mut is_shown = async |is_changed: bool| {
+        if is_changed {
+            operator.cache.invalidate(&(NAMESPACE.to_owned(), "x".to_owned()));
+        }
+        for _ in 0..10 {
+            reconcile_once(&mut operator, &api_server).await;
+        }
+        api_server.get(RESOURCE)["status"]["plan"].to_string().contains("FailedMount: MountVolume")
+    };
+    assert!(!is_shown(false).await);
+    let mut pod = api_server.get(&format!("{core}/pods/x-0"));
+    pod["status"]["containerStatuses"][0]["state"] =
+        json!({ "waiting": { "reason": "ContainerCreating" } });
+    api_server.create(&format!("{core}/pods/x-0"), pod);
+    assert!(!is_shown(true).await);
+
+    let message = r#"MountVolume.SetUp failed for volume "extra" : secret "jaas" not found"#;
+    let event = json!({ "involvedObject": {}, "reason": "FailedMount", "message": message });
+    api_server.create(&format!("{core}/events/mount"), event);
+    assert!(is_shown(false).await);
+    api_server.forbid(Some(format!("GET {core}/secrets/jaas")));
+    assert!(is_shown(false).await);
+    api_server.forbid(Some(format!("GET {core}/events")));
+    assert!(!is_shown(false).await);
+    api_server.forbid(None);
+    api_server.create(&format!("{core}/secrets/jaas"), json!({}));
+    assert!(!is_shown(false).await);
+}
+
 #[tokio::test]
 async fn cached_inventory_loses_only_reports_and_managed_fields() {
     let (api_server, client, guard) = setup(json!({ "replicas": 3 })).await;

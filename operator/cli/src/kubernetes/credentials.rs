@@ -2,13 +2,14 @@
 
 use anyhow::{Context, Result};
 use client::Tls;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
 use planner::crd::ZabUser;
 use planner::crd::spec::{ClientAuth, ClientTlsMode};
 use planner::names::{
     self, CA_KEY, KEY_STORE_KEY, PASSWORD_KEY, PREVIOUS_PASSWORD_KEY, USERNAME_KEY,
 };
+use planner::observed::inventory::parse;
 
 use super::api_server::ApiServer;
 use super::ensemble::Ensemble;
@@ -76,13 +77,21 @@ async fn tls(api: &ApiServer, ensemble: &Ensemble) -> Result<Tls> {
         None => tls::client_trusting(entry(&api.get(&name).await?, CA_KEY)?.as_bytes(), &[]),
     };
     let mut tls = Tls::from_rustls(trusted.context("cannot use the ensemble's CAs")?.into());
-    if ensemble.spec.tls.as_ref().is_some_and(|tls| tls.client.client_auth == ClientAuth::Need) {
+    // A server keeps its setting until it restarts. The forward reports a failed read of the pods.
+    let pods = api.server_pods(&ensemble.name).await.unwrap_or_default();
+    if needs_certificate(ensemble, pods) {
         let advice = "the servers require a client certificate (spec.tls.client.clientAuth)";
         let secret = api.get(&name).await.context(advice)?;
         let key_store = entry(&secret, KEY_STORE_KEY)?.as_bytes();
         tls = tls.with_certificate(key_store, key_store)?;
     }
     Ok(tls.with_server_name(&names::client_host(&ensemble.name, &ensemble.namespace))?)
+}
+
+fn needs_certificate(ensemble: &Ensemble, pods: Vec<Pod>) -> bool {
+    let running = pods.into_iter().map(|pod| parse::pod(pod).1.tls_stage().client_auth);
+    let requested = ensemble.spec.tls.iter().map(|tls| tls.client.client_auth);
+    requested.chain(running).any(|it| it == ClientAuth::Need)
 }
 
 fn entry<'a>(secret: &'a Secret, key: &str) -> Result<&'a str> {
@@ -97,6 +106,19 @@ mod tests {
 
     use super::super::ensemble::tests::example;
     use super::*;
+
+    #[test]
+    fn certificate_is_presented_while_a_server_still_needs_one() {
+        let ensemble = example(|object| object["spec"]["tls"] = json!({}));
+        for (client_auth, expected) in [("Need", true), ("Want", false)] {
+            let stage =
+                json!({ "quorum": "Required", "client": "Required", "clientAuth": client_auth });
+            let content = json!({ "tls": stage, "pods": "zab-tls" }).to_string();
+            let mut pod = Pod::default();
+            pod.annotations_mut().insert(names::REVISION_CONTENT_ANNOTATION.to_owned(), content);
+            assert_eq!(needs_certificate(&ensemble, vec![pod]), expected);
+        }
+    }
 
     #[test]
     fn tls_is_used_unless_a_server_lacks_it() {

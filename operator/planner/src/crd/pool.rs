@@ -106,6 +106,12 @@ pub struct ZabObserverPoolSpec {
     /// Settings of the pool's client Service, which has the same name as the pool.
     #[serde(default)]
     pub service: ClientService,
+
+    /// An arbitrary value. Changing it lets the pool's pending change start at once, outside the
+    /// ZabCluster's maintenance windows.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 128))]
+    pub skip_window_nonce: String,
 }
 
 /// A zone that observers run in.
@@ -153,6 +159,9 @@ pub struct ZabObserverPoolStatus {
     /// in this pool.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub skip_window_nonce: String,
+    /// The last value of the pool's own `spec.skipWindowNonce` whose change has finished.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub own_skip_window_nonce: String,
     /// When a waiting pool last made progress. The deadlines of the Stalled condition count from
     /// this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]

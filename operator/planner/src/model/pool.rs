@@ -35,6 +35,8 @@ pub struct DesiredPool {
     pub classes: StorageStatus,
     /// The client Service.
     pub service: ClientService,
+    /// `spec.skipWindowNonce`.
+    pub skip_window_nonce: String,
     /// The settings that the user has exempted from checks, on the pool or on its ensemble.
     pub unchecked: BTreeSet<String>,
 }
@@ -82,6 +84,7 @@ impl DesiredPool {
             storage,
             classes: classes.following(recorded),
             service: spec.service.clone(),
+            skip_window_nonce: spec.skip_window_nonce.clone(),
             unchecked: &names::unchecked(pool.annotations()) | &desired.unchecked,
         }
     }

@@ -129,6 +129,25 @@ pub struct Rendered {
     pub has_pod_defaults: bool,
 }
 
+/// What decides how NetworkPolicies apply to a server pod.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PodNetwork {
+    /// The labels that are the same for voters and observers.
+    pub labels: BTreeMap<String, String>,
+    /// Whether the server connects from its node's address, which no pod selector matches.
+    pub uses_host_network: bool,
+}
+
+impl PodNetwork {
+    /// Reads a pod template, which may be incomplete.
+    pub fn of(template: &Value) -> Self {
+        let mut labels = BTreeMap::<String, String>::deserialize(&template["metadata"]["labels"])
+            .unwrap_or_default();
+        labels.retain(|key, _| key != names::ROLE_LABEL && key != names::POOL_LABEL);
+        Self { labels, uses_host_network: template["spec"]["hostNetwork"] == true }
+    }
+}
+
 impl Revision {
     /// Creates a revision from newly rendered content.
     pub fn new(rendered: Rendered) -> Self {

@@ -5,16 +5,17 @@
 //! another policy restricts the pods. A running ensemble without `spec.tls` gets no default policy,
 //! because the resources of a network plugin may restrict it, and the operator cannot see those.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyPeer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde_json::{Value, json};
 
 use crate::crd::ZabCluster;
-use crate::crd::spec::{Mode, NetworkPolicySettings, QuorumTlsMode, ZabClusterSpec};
+use crate::crd::spec::{Mode, NetworkPolicySettings, QuorumTlsMode};
 use crate::model::desired::Desired;
 use crate::model::drift;
+use crate::model::revision::PodNetwork;
 use crate::names::{self, ports};
 use crate::objects;
 use crate::objects::backup_pods::{self, BACKUP_LABEL};
@@ -50,10 +51,12 @@ pub fn name(cluster: &str) -> String {
     format!("{cluster}-servers")
 }
 
-/// Returns the next write, given all `policies` in the ensemble's namespace.
+/// Returns the next write, given all `policies` in the ensemble's namespace. The `running` pods
+/// decide instead of `spec.pods`, because their restart may wait for days.
 pub fn plan(
     desired: &Desired,
     cluster: &ZabCluster,
+    running: &BTreeSet<PodNetwork>,
     operator_namespace: &str,
     policies: &[&NetworkPolicy],
 ) -> Option<Change> {
@@ -65,17 +68,20 @@ pub fn plan(
     let own_name = Some(name(&desired.name));
     let live = policies.iter().copied().find(|it| it.metadata.name == own_name);
     let own = live.filter(|it| objects::is_owned_by_cluster(&json!(it), desired));
-    let mut others = policies.iter().filter(|it| Some(**it) != own);
-    let labels = pod_labels(desired, spec);
+    let others = policies.iter().filter(|it| Some(**it) != own);
+    let requested = running.is_empty().then(|| requested_pods(desired));
+    let pods = || running.iter().chain(&requested);
+    let is_open = |pod: &PodNetwork| !others.clone().any(|it| may_restrict(it, &pod.labels));
     // The members may depend on this policy to reach each other, so it is narrowed, not deleted.
     let is_narrowed = spec.network_policy.is_none()
         && own.is_some()
-        && others.clone().any(|it| restricts_all(it, &labels));
+        && pods().all(|pod| others.clone().any(|it| restricts_all(it, &pod.labels)));
     let is_wanted = match &spec.network_policy {
         Some(settings) => settings.enabled != Some(false),
-        None if uses_host_network(spec) => false,
+        None if pods().any(|pod| pod.uses_host_network) => false,
         None if is_running && own.is_none() && spec.tls.is_none() => false,
-        None => is_narrowed || !others.any(|it| may_restrict(it, &labels)),
+        None if own.is_none() => pods().all(is_open),
+        None => is_narrowed || pods().any(is_open),
     };
     if !is_wanted {
         return own.cloned().map(Change::Delete);
@@ -223,22 +229,12 @@ fn client_ports() -> Vec<Value> {
     known.into_iter().chain(unused).chain([json!({ "protocol": "UDP" })]).collect()
 }
 
-/// Whether the members connect from their nodes' addresses, which no pod selector matches.
-fn uses_host_network(spec: &ZabClusterSpec) -> bool {
-    spec.pods.template.as_ref().is_some_and(|template| template["spec"]["hostNetwork"] == true)
-}
-
-/// Returns the labels that all server pods have.
-fn pod_labels(desired: &Desired, spec: &ZabClusterSpec) -> BTreeMap<String, String> {
-    let of_template = spec.pods.template.as_ref().map(|it| it["metadata"]["labels"].clone());
-    let mut labels = desired.servers.pods.labels.clone();
-    labels.extend(
-        of_template
-            .and_then(|it| serde_json::from_value::<BTreeMap<_, _>>(it).ok())
-            .unwrap_or_default(),
-    );
-    labels.extend(names::labels(&desired.name));
-    labels
+/// Returns the pods that the spec asks for.
+fn requested_pods(desired: &Desired) -> PodNetwork {
+    let requested = &desired.servers.pods;
+    let template = PodNetwork::of(requested.template.as_ref().unwrap_or(&Value::Null));
+    let labels = [requested.labels.clone(), template.labels, names::labels(&desired.name)];
+    PodNetwork { labels: labels.into_iter().flatten().collect(), ..template }
 }
 
 /// Whether `policy` may restrict incoming connections to a pod that has `labels`.

@@ -7,6 +7,8 @@
 mod stored;
 
 pub mod from_backup;
+pub mod start_errors;
+
 pub mod parse;
 pub mod volume_probe;
 
@@ -237,7 +239,7 @@ impl Inventory {
 
     /// Whether watches report every change to this inventory of the ensemble `name`, which makes it
     /// safe to cache. Watches do not cover failed reads, objects without the ensemble label,
-    /// Jobs, quotas, outside addresses, or the reason why a pod is missing or has no node.
+    /// Jobs, quotas, outside addresses, or the reason why a pod is missing or does not start.
     pub fn is_watched(&self, name: &str) -> bool {
         let has_observers = self.pools != Pools::default();
         self.is_all_watched(name)
@@ -261,6 +263,7 @@ impl Inventory {
         self.bootstrap.is_ok()
             && self.table.is_ok()
             && self.group.revisions.is_ok()
+            && !self.group.pods.iter().flatten().any(|(_, pod)| pod.is_being_created())
             && self.group.probes.values().all(|probe| *probe == Ok(None))
             && self.group.volumes.as_ref().is_ok_and(|it| it.values().all(labelled))
             && self.group.objects.as_ref().is_ok_and(|it| {
@@ -402,6 +405,8 @@ pub struct Pod {
     pub crashes: i32,
     /// Whether the server container was killed for lack of memory when it last ended.
     pub ran_out_of_memory: bool,
+    /// The user's Secrets and ConfigMaps that the pod needs and that the kubelet does not find.
+    pub missing: Vec<ObjectKey>,
 }
 
 impl Pod {

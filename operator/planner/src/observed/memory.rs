@@ -13,9 +13,10 @@ use std::time::Duration;
 use crate::crd::status::Position;
 use crate::model::desired::Desired;
 use crate::model::quorum::{ServerId, majority};
+use crate::model::revision::PodNetwork;
 use crate::model::timers::Timers;
 use crate::observed::full_tree::FullTree;
-use crate::observed::inventory::Readiness;
+use crate::observed::inventory::{ContainerState, Inventory, Readiness};
 use crate::observed::other_sites::Shared;
 use crate::observed::pod_problems::PodProblems;
 use crate::observed::quorum_view::{self, LeaderView};
@@ -51,6 +52,8 @@ pub struct Memory {
     pub(crate) leader_refusal: LeaderRefusal,
     /// Whether the API server refused to create a Job in the last reconcile.
     pub(crate) is_job_refused: bool,
+    /// The kinds of pods that were last seen running, which the NetworkPolicy must suit.
+    pub pod_networks: BTreeSet<PodNetwork>,
 }
 
 /// How a request to the leader failed.
@@ -163,6 +166,20 @@ impl Memory {
             ..self.clone()
         };
         (history, next)
+    }
+
+    /// Notes the running pods of voters and observers, if there are any and all could be read.
+    pub fn observe_networks(&mut self, inventory: &Inventory) {
+        let mut networks = BTreeSet::new();
+        for group in [&inventory.group, &inventory.pools.observers] {
+            let (Ok(pods), Ok(revisions)) = (&group.pods, &group.revisions) else { return };
+            let running = pods.values().filter(|pod| pod.process == ContainerState::Running);
+            let stored = running.filter_map(|pod| revisions.get(pod.revision.as_ref()?));
+            networks.extend(stored.map(|it| PodNetwork::of(&it.revision.pods)));
+        }
+        if !networks.is_empty() {
+            self.pod_networks = networks;
+        }
     }
 
     /// Notes the version of `shared`, and sets how long it has been unchanged.

@@ -18,6 +18,9 @@ pub fn of(server: &Server) -> Option<&'static str> {
     if reason == OUT_OF_MEMORY || pod.ran_out_of_memory {
         return Some("raise spec.pods.resources.limits.memory");
     }
+    if !pod.missing.is_empty() {
+        return Some("create the Secret or ConfigMap, or correct its name in spec.pods.template");
+    }
     if server.is_stuck() && reason.contains("Image") {
         return Some("check that the image exists and that the node may pull it");
     }

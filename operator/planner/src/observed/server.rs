@@ -466,6 +466,7 @@ impl Server {
     /// be created.
     pub fn is_stuck(&self) -> bool {
         let stuck = |pod: &Pod| match &pod.process {
+            _ if pod.lacks_volume_source() => true,
             ContainerState::Stopped { reason, .. } => STUCK.contains(&reason.as_str()),
             ContainerState::Running => false,
         };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::crd::ZabObserverPoolStatus;
+use crate::crd::spec::Mode;
 use crate::model::pool::DesiredPool;
 use crate::model::reasons::Reason;
 use crate::observed::server::Server;
@@ -23,6 +24,8 @@ pub struct PoolState {
     pub may_have_probe: bool,
     /// The value for `status.skipWindowNonce`.
     pub skip_window_nonce: String,
+    /// The value for `status.ownSkipWindowNonce`.
+    pub own_skip_window_nonce: String,
     /// The planned steps that concern this pool.
     pub steps: Vec<Step>,
     /// The reasons why the pool does not match its spec yet.
@@ -34,9 +37,22 @@ pub struct PoolState {
 impl PoolState {
     /// Returns what the spec holds back from the observers.
     pub fn holds<'a>(&self, voters: &'a Report) -> Holds<'a> {
-        let Report { desired, view, ages, closed, .. } = voters;
-        let closed = closed.filter(|_| !window::is_skipped(&desired.rollout, self.used_nonce()));
-        Holds { desired, view, ages, is_fenced: false, closed }
+        let Report { desired, view, ages, closed, rollout, .. } = voters;
+        let is_skipped =
+            |nonce: &str, used: &str| window::is_skipped(nonce, self.has_status().then_some(used));
+        let is_skipped =
+            is_skipped(&desired.rollout.skip_window_nonce, &self.recorded.skip_window_nonce)
+                || is_skipped(&self.pool.skip_window_nonce, &self.recorded.own_skip_window_nonce);
+        let mut revisions = rollout.templates.values();
+        let revision = revisions.find(|it| Some(it.name()) == rollout.last_good.as_deref());
+        Holds {
+            desired,
+            view,
+            ages,
+            is_fenced: false,
+            closed: closed.filter(|_| !is_skipped),
+            revision,
+        }
     }
 
     /// Returns the gate for the observers.
@@ -52,21 +68,23 @@ impl PoolState {
         }
     }
 
-    /// Records `spec.rollout.skipWindowNonce` as used, once the voters and then the observers have
-    /// finished their changes.
+    /// Records each `skipWindowNonce` as used once the observers have finished their changes. That
+    /// of the ZabCluster also waits for the voters, whose changes the observers get next.
     pub fn end_skip(&mut self, voters: &Report) {
         let nonce = &voters.desired.rollout.skip_window_nonce;
-        let is_done = voters.rollout.recorded.iter().any(|it| it.skip_window_nonce == *nonce)
-            && self.steps.is_empty()
-            && window::are_changes_done(&self.waits);
-        if is_done || self.used_nonce().is_none() {
+        let is_done = self.steps.is_empty() && window::are_changes_done(&self.waits);
+        let are_voters_done =
+            voters.rollout.recorded.iter().any(|it| it.skip_window_nonce == *nonce);
+        if is_done && are_voters_done || !self.has_status() {
             self.skip_window_nonce.clone_from(nonce);
+        }
+        if is_done && voters.desired.mode == Mode::Running || !self.has_status() {
+            self.own_skip_window_nonce.clone_from(&self.pool.skip_window_nonce);
         }
     }
 
-    /// Returns `None` if the pool has no status yet, or has lost it.
-    fn used_nonce(&self) -> Option<&str> {
-        (!self.recorded.conditions.is_empty()).then_some(&self.recorded.skip_window_nonce)
+    fn has_status(&self) -> bool {
+        !self.recorded.conditions.is_empty()
     }
 
     /// Returns the waits that keep the pool from being ready.

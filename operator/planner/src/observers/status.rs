@@ -70,6 +70,7 @@ pub fn status(
         plan: lines.chain(waits).chain(warnings).take(PLAN_LINES_MAX).collect(),
         waits: wait::to_status(&all, &state.recorded.waits, now),
         skip_window_nonce: state.skip_window_nonce.clone(),
+        own_skip_window_nonce: state.own_skip_window_nonce.clone(),
         last_progress_time: waiting.map(|(_, since)| since),
         conditions: merge(&state.recorded.conditions, vec![finding, stalled], pool.generation, now),
     }

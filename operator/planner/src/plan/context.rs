@@ -151,8 +151,9 @@ impl<'a> PlanContext<'a> {
     pub fn holds(&self) -> Holds<'a> {
         let Self { desired, view, ages, .. } = *self;
         let recorded = self.inventory.recorded.rollout.as_ref().map(|it| &*it.skip_window_nonce);
-        let closed = self.closed.filter(|_| !window::is_skipped(&desired.rollout, recorded));
-        Holds { desired, view, ages, is_fenced: self.fenced().is_some(), closed }
+        let is_skipped = window::is_skipped(&desired.rollout.skip_window_nonce, recorded);
+        let (closed, revision) = (self.closed.filter(|_| !is_skipped), Some(self.target));
+        Holds { desired, view, ages, is_fenced: self.fenced().is_some(), closed, revision }
     }
 
     /// Returns the standby, unless a promotion has given the ensemble its own voters.

@@ -14,6 +14,7 @@ use crate::model::desired::Desired;
 use crate::model::ensemble::{Member, ZoneName};
 use crate::model::quorum::ServerId;
 use crate::model::reasons::{Reason, string_enum};
+use crate::model::revision::Revision;
 use crate::observed::memory::Age;
 use crate::observed::quorum_view::QuorumView;
 use crate::observed::server::Server;
@@ -186,6 +187,8 @@ pub struct Holds<'a> {
     pub is_fenced: bool,
     /// The closed maintenance windows, unless the user has skipped them.
     pub closed: Option<Closed>,
+    /// The revision whose Secrets and ConfigMaps an updated server needs, if it is known.
+    pub revision: Option<&'a Revision>,
 }
 
 impl Holds<'_> {
@@ -212,7 +215,9 @@ impl Holds<'_> {
         let has_quorum = self.view.leader_view().is_some();
         // A new storage class is no repair, because it deletes the server's data.
         let is_repair = disruption != D::StorageClass
-            && server.is_some_and(|it| window::needs_repair(it, self.age(it), has_quorum));
+            && server.is_some_and(|it| {
+                window::needs_repair(it, self.revision, self.age(it), has_quorum)
+            });
         let closed = self.closed.filter(|_| disruption.kind() == Kind::Planned && !is_repair);
         closed.map_or(Ok(()), |closed| Err(Blocker::Window(closed)))
     }

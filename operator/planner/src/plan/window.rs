@@ -13,8 +13,12 @@ use crate::error::SpecError;
 use crate::model::cron::Cron;
 use crate::model::deadlines::{NEW_NODE, RETRIES, SHORT};
 use crate::model::reasons::Property;
-use crate::observed::inventory::Readiness;
+use crate::model::revision::Revision;
+use crate::observed::inventory::{Pod, Readiness, start_errors};
 use crate::observed::server::Server;
+
+/// The time within which a tool that replaces a Secret or a ConfigMap has created it again.
+const RECREATION: Duration = Duration::from_secs(30);
 
 /// Says that no window is open. It is displayed as a clause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,10 +60,9 @@ fn starts(rollout: &Rollout, now: Timestamp) -> Result<Vec<Timestamp>, String> {
     rollout.windows.iter().enumerate().map(start).collect()
 }
 
-/// Whether `spec.rollout.skipWindowNonce` has a value that the status has not `recorded` as used.
+/// Whether a `skipWindowNonce` has a value that the status has not `recorded` as used.
 /// A status that was lost opens nothing.
-pub fn is_skipped(rollout: &Rollout, recorded: Option<&str>) -> bool {
-    let nonce = &rollout.skip_window_nonce;
+pub fn is_skipped(nonce: &str, recorded: Option<&str>) -> bool {
     !nonce.is_empty() && recorded.is_some_and(|recorded| recorded != nonce)
 }
 
@@ -69,15 +72,25 @@ pub fn are_changes_done(waits: &[Wait]) -> bool {
 }
 
 /// Whether `server`, which has had its state for `age`, is down and does not come back by itself.
-/// Updating it is then a repair. A pod that is only starting keeps its revision.
-pub fn needs_repair(server: &Server, age: Duration, has_quorum: bool) -> bool {
+/// Updating it is then a repair. A pod that is only starting keeps its revision. `next` is the
+/// revision that it would get.
+pub fn needs_repair(
+    server: &Server,
+    next: Option<&Revision>,
+    age: Duration,
+    has_quorum: bool,
+) -> bool {
+    let missing = server.live_pod().map_or(&[][..], |pod| &pod.missing);
+    let is_obsolete = |key| next.is_some_and(|next| !start_errors::needs(next, key));
     // One failed request makes a server look down, so this goes by the readiness of its pod.
     let is_ready = server.pod.as_ref().is_some_and(|pod| matches!(pod.ready, Readiness::Since(_)));
     let patience = match &server.report {
         _ if is_ready => return false,
         Some(report) if report.loading().is_some() => return false,
         _ if server.is_stopped() && server.is_flapping() => Duration::ZERO,
+        _ if !missing.is_empty() && missing.iter().all(is_obsolete) => RECREATION,
         _ if !has_quorum => RETRIES,
+        _ if server.live_pod().is_some_and(Pod::lacks_volume_source) => SHORT,
         _ if server.may_get_a_new_node() => NEW_NODE,
         _ if server.is_stuck() => RETRIES,
         _ => SHORT,

@@ -15,7 +15,7 @@ use crate::world::{ApiRead, World, key};
 const NUMBERED: &str = "x-client1 x-client2 x-client3";
 
 /// Runs the operator for `rounds` reconciles, and calls `check` after each.
-fn run(world: &mut World, rounds: usize, check: impl Fn(&World)) {
+pub(crate) fn run(world: &mut World, rounds: usize, check: impl Fn(&World)) {
     for _ in 0..rounds {
         let mut inventory = world.inventory();
         for (pod, report) in &mut inventory.group.reports {

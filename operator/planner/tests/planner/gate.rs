@@ -90,7 +90,7 @@ impl State {
         let closed = has("closed").then_some(Closed { until: None });
         let changes = [("rolling", Change::Rollout), ("scaling", Change::Members)];
         let gate = Gate {
-            holds: Holds { desired, view, ages, is_fenced: has("fenced"), closed },
+            holds: Holds { desired, view, ages, is_fenced: has("fenced"), closed, revision: None },
             servers,
             is_pool: has("pool"),
             voters: servers.iter().collect(),

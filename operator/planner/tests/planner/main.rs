@@ -12,6 +12,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod json;
 mod source;
+mod spec_edits;
 
 mod ensemble;
 mod pki;
@@ -19,6 +20,7 @@ mod pki;
 mod world;
 
 mod actions;
+mod connection;
 mod federation;
 mod standby;
 
@@ -39,7 +41,6 @@ mod windows;
 
 mod backups;
 mod conditions;
-mod connection;
 mod crd;
 mod docs;
 mod drift;
@@ -63,3 +64,5 @@ mod tls_spec;
 mod users;
 
 mod gate;
+mod missing_objects;
+mod waiting_changes;

@@ -19,7 +19,7 @@ fn change_with_status(
     policies: &[&NetworkPolicy],
 ) -> Option<Change> {
     let (desired, cluster) = read(spec, status);
-    plan(&desired, &cluster, "system", policies)
+    plan(&desired, &cluster, &Default::default(), "system", policies)
 }
 
 fn read(spec: Value, status: Option<ZabClusterStatus>) -> (Desired, ZabCluster) {

@@ -2,11 +2,14 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
+use planner::names::REVISION_CONTENT_ANNOTATION;
 use planner::observed::inventory::parse::{bootstrap, create_error, pod, volume};
 use planner::observed::inventory::{
     BootstrapPermission, ContainerState, Pod, ReadError, Readiness,
 };
 use serde_json::{Value, json};
+
+use crate::world::World;
 
 fn read(status: Value) -> Pod {
     let value = json!({
@@ -32,6 +35,57 @@ fn server(state: Value, last: Value) -> ContainerState {
 
 fn stopped(reason: &str, message: &str) -> ContainerState {
     ContainerState::Stopped { reason: reason.to_owned(), message: message.to_owned() }
+}
+
+/// Returns a pod that waits for its containers, and whose revision has the pod spec `spec`.
+fn waiting_pod(spec: &Value, init_message: Option<&str>) -> Pod {
+    let waiting = |name: &str, reason: &str| {
+        let state = json!({ "waiting": { "reason": reason, "message": init_message } });
+        json!({ "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state })
+    };
+    let world = World::new(json!({ "tls": {}, "pods": { "template": { "spec": spec } } }));
+    let revision = planner::objects::pods::revision(&world.desired());
+    let init = init_message.map(|_| waiting("init", "CreateContainerConfigError"));
+    let value = json!({
+        "metadata": { "annotations": { REVISION_CONTENT_ANNOTATION: revision.text() } },
+        "spec": { "nodeName": "node", "containers": [] },
+        "status": {
+            "containerStatuses": [waiting("server", "PodInitializing")],
+            "initContainerStatuses": Vec::from_iter(init),
+        },
+    });
+    pod(serde_json::from_value(value).unwrap()).1
+}
+
+#[test]
+fn only_objects_that_the_user_has_named_count_as_missing() {
+    let sources = json!([{ "configMap": { "name": "a" } }, { "secret": { "name": "b" } }]);
+    let csi = json!({ "driver": "d", "nodePublishSecretRef": { "name": "c" } });
+    let spec = json!({
+        "volumes": [{ "name": "p", "projected": { "sources": sources } }, { "name": "v", "csi": csi }],
+        "initContainers": [{ "name": "init", "envFrom": [{ "secretRef": { "name": "e" } }] }],
+    });
+    let names = |pod: &Pod| Vec::from_iter(pod.missing.iter().map(ToString::to_string)).join(", ");
+    for (cause, expected) in [
+        (r#"[configmap "a" not found, secret "b" not found]"#, "ConfigMap a, Secret b"),
+        (r#"failed to find the secret c with error: secrets "c" not found"#, "Secret c"),
+        (r#"secret "a" not found"#, ""),
+        (r#"configmap "injected-by-a-webhook" not found"#, ""),
+        (r#"secret "x-certificates" not found"#, ""),
+        (r#"configmap "x-members" not found"#, ""),
+        ("failed to sync configmap cache: timed out waiting for the condition", ""),
+    ] {
+        let mut pod = waiting_pod(&spec, None);
+        let message = format!("MountVolume.SetUp failed for volume \"p\" : {cause}");
+        pod.add_start_error("FailedMount", &message);
+        assert_eq!((&*names(&pod), &pod.process), (expected, &stopped("FailedMount", &message)));
+        pod.add_start_error("FailedMount", "timed out");
+        assert_eq!(pod.process == stopped("FailedMount", "timed out"), expected.is_empty());
+    }
+    let message = r#"secret "e" not found"#;
+    let pod = waiting_pod(&spec, Some(message));
+    assert_eq!(names(&pod), "Secret e");
+    assert_eq!(pod.process, stopped("CreateContainerConfigError", message));
 }
 
 #[test]

@@ -347,6 +347,7 @@ fn persistent_fault(
             (secret.problem, secret.client_problem) = (problem, as_client);
         }
         "raise-requests" => world.raises_requests = true,
+        "missing-object" => world.missing_object = args.next_pos().map(str::to_owned),
         _ if world.node_command(name, args) => {}
         _ => server_fault(world, name, pos(args)?)?,
     }

@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use planner::plan::window::{closed, problem};
 use serde_json::{Value, json};
 
+use crate::connection::run;
 use crate::multi_site::running;
+use crate::world::World;
 
 /// The model starts on Friday, 15 January 2027, at 08:00 UTC.
 fn windows(schedule: &str) -> Value {
@@ -95,6 +97,39 @@ fn site_that_waits_for_its_window_holds_no_lock_and_delays_no_other_site() {
     all.edit(0, &json!({ "rollout": { "windows": windows("* * * * *") } }));
     all.converge();
     assert_eq!(updated(&all, 0), 2);
+}
+
+/// Argo CD applies the pool in a later sync wave, when the ensemble's skip is already over.
+#[test]
+fn pool_edit_skips_the_window_with_its_own_nonce_however_late_it_arrives() {
+    let mut world = World::new(json!({ "rollout": { "windows": windows("0 2 * * SAT") } }));
+    world.set_pool("reads", 2, &[]);
+    run(&mut world, 20, |_| {});
+    let edit = |world: &mut World, memory: &str, nonce: &str| {
+        let resources = json!({ "limits": { "memory": memory } });
+        let spec = json!({ "cluster": "x", "replicas": 2, "resources": resources, "skipWindowNonce": nonce });
+        world.pools.get_mut("reads").unwrap().spec = serde_json::from_value(spec).unwrap();
+    };
+    let updated = |world: &mut World, text: &str| {
+        run(world, 20, |_| {});
+        world.pods.values().filter(|pod| pod.content.contains(text)).count()
+    };
+    world.edit(|spec| spec.rollout.skip_window_nonce = "a".to_owned());
+    run(&mut world, 2, |_| {});
+    edit(&mut world, "2Gi", "a");
+    assert_eq!(updated(&mut world, "2Gi"), 2);
+
+    edit(&mut world, "3Gi", "a");
+    assert_eq!(updated(&mut world, "3Gi"), 0, "the next edit waits again");
+    world.pools.get_mut("reads").unwrap().status = None;
+    assert_eq!(updated(&mut world, "3Gi"), 0, "a lost status opens nothing");
+
+    world.edit(|spec| (spec.image.tag, spec.maintenance.paused) = (Some("v2".to_owned()), true));
+    edit(&mut world, "3Gi", "b");
+    assert_eq!(updated(&mut world, "3Gi"), 0);
+    world.edit(|spec| spec.maintenance.paused = false);
+    assert_eq!(updated(&mut world, "3Gi"), 2, "a paused operator does not use the nonce up");
+    assert_eq!(updated(&mut world, ":v2"), 0, "the voters' change still waits");
 }
 
 mod properties {

@@ -1,6 +1,7 @@
 //! A model of the API server, the Kubernetes controllers and kubelets, the servers, and the
 //! operator's reconcile loop. Faults can occur between any two steps.
 
+mod mounts;
 pub(crate) mod nodes;
 mod password;
 mod restores;
@@ -164,6 +165,10 @@ pub(crate) struct World {
     pub(crate) conflicting: Option<String>,
     /// The reason and the message that the kubelet gives for a pod whose process does not run.
     pub(crate) stop_causes: BTreeMap<String, (String, String)>,
+    /// No ConfigMap and no Secret has this name.
+    pub(crate) missing_object: Option<String>,
+    /// Whether new pods wait for their disks.
+    pub(crate) has_slow_disks: bool,
     /// The progress of servers that are loading their data, from 0 to 1.
     pub(crate) loaded: Option<f64>,
     /// The memory of the tree, as all servers report it.
@@ -240,6 +245,8 @@ impl World {
             locked_image: None,
             conflicting: None,
             stop_causes: BTreeMap::new(),
+            missing_object: None,
+            has_slow_disks: false,
             loaded: None,
             tree: None,
             has_followed: false,

@@ -231,7 +231,7 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
     let unscheduled = condition("PodScheduled").filter(|condition| condition.status == "False");
     let mut others = status.container_statuses.iter().flatten();
     let unready = others.find(|it| it.name != names::CONTAINER && !it.ready);
-    let parsed = Pod {
+    let mut parsed = Pod {
         uid: pod.uid().unwrap_or_default(),
         resource_version: pod.resource_version().unwrap_or_default(),
         revision: pod.annotations().get(names::REVISION_ANNOTATION).cloned(),
@@ -254,7 +254,14 @@ pub fn pod(pod: core::Pod) -> (String, Pod) {
         unready: unready.map(|it| (it.name.clone(), process_of(it))),
         crashes: container(&status).map_or(0, |container| container.restart_count),
         ran_out_of_memory: ran_out_of_memory(&pod),
+        missing: Vec::new(),
     };
+    let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    for waiting in all.filter_map(|it| it.state.as_ref()?.waiting.as_ref()) {
+        if let Some(reason @ "CreateContainerConfigError") = waiting.reason.as_deref() {
+            parsed.add_start_error(reason, waiting.message.as_deref().unwrap_or_default());
+        }
+    }
     (pod.name_any(), parsed)
 }
 

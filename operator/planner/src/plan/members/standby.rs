@@ -9,7 +9,7 @@ use super::scaling::MemberUpdates;
 use crate::crd::standby::StandbyState;
 use crate::model::ensemble::{Member, PodSlot};
 use crate::model::reasons::Reason;
-use crate::model::standby_json::{Directive, Standby};
+use crate::model::standby_json::{Directive, SourceEnsemble, Standby};
 use crate::observed::ids::IdAllocator;
 use crate::observed::server::Server;
 use crate::observed::source_view::SourceView;
@@ -27,7 +27,8 @@ pub fn plan(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Tran
     let standby = context.inventory.members()?.table.standby.as_ref()?;
     let desired = context.desired;
     let requested = desired.standby.as_ref().filter(|_| desired.problem.is_none());
-    let changed = requested.map(|it| &it.source).filter(|source| **source != standby.source);
+    let changed = requested.map(|it| usable_source(context, &it.source, standby));
+    let changed = changed.as_ref().filter(|source| **source != standby.source);
     let Some(source) = changed.filter(|_| standby.directive == Directive::Follow) else {
         return record_observations(context, standby)
             .or_else(|| promotion::plan(context, standby, builder));
@@ -45,6 +46,23 @@ pub fn plan(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Tran
     let next = Standby { source: source.clone(), has_followed, ..standby.clone() };
     let purpose = format!("set the source to {}", source.summary());
     Some(promotion::transition(context, &next, Directive::Follow, purpose))
+}
+
+/// Returns `requested` without the credentials that no running server has mounted yet. A server
+/// that follows the source would stop, because it could not read them.
+fn usable_source(
+    context: &PlanContext<'_>,
+    requested: &SourceEnsemble,
+    standby: &Standby,
+) -> SourceEnsemble {
+    let (mut source, known) = (requested.clone(), &standby.source.secrets);
+    let is_early = context.servers.iter().any(|it| it.is_standby_in(StandbyState::Following))
+        && context.servers_on(context.target_name).all(|it| it.report.is_none())
+        // A promotion is canceled while the recorded source differs from the spec.
+        && !context.desired.standby.iter().any(|request| request.promote);
+    source.secrets.tls.take_if(|_| is_early && known.tls.is_none());
+    source.secrets.sasl.take_if(|_| is_early && known.sasl.is_none());
+    source
 }
 
 /// Returns a transition if a precondition of a later promotion has been met.

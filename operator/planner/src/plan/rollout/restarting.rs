@@ -6,12 +6,12 @@ use super::RolloutState;
 use super::cordon;
 use super::phase::Phase;
 use super::restart_order;
-use crate::model::deadlines::NEW_NODE;
+use crate::model::deadlines::{NEW_NODE, SHORT};
 use crate::model::drift;
 use crate::model::reasons::Reason;
 use crate::model::revision::template_revision;
 use crate::objects;
-use crate::observed::inventory::Kind;
+use crate::observed::inventory::{Kind, Pod};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::{Server, ServerState};
 use crate::plan::context::PlanContext;
@@ -291,6 +291,8 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     });
     let allowed_seconds = match server.may_get_a_new_node() {
         true => NEW_NODE.as_secs(),
+        // Another controller, such as cert-manager, may be about to create the object.
+        false if server.live_pod().is_some_and(Pod::lacks_volume_source) => SHORT.as_secs(),
         false => STUCK_SECONDS.unsigned_abs(),
     };
     let has_lasted =

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::certificate_rotation::{Rotation, reload_error, waiting_for};
 use super::certificate_source::{self, SourcePlan, check_owner};
 use super::tls_stages::StagesInUse;
-use crate::crd::spec::ClientTlsMode;
+use crate::crd::spec::{ClientAuth, ClientTlsMode};
 use crate::error::Refusal;
 use crate::model::desired::Desired;
 use crate::model::reasons::Reason;
@@ -71,7 +71,10 @@ pub fn plan(
     let unlisted = quorum_view::unlisted_observers(inventory);
     let members = members.iter().chain(&unlisted);
     let members: Vec<&Server> = members.filter(|it| mounts_certificates(it)).collect();
-    let (client_authorities, client_problem) = client_authorities(desired, certificates);
+    let may_run_need =
+        !in_use.is_complete || stages.clone().any(|it| it.client_auth == ClientAuth::Need);
+    let (client_authorities, client_problem) =
+        client_authorities(desired, certificates, may_run_need);
     let rotation = Rotation {
         desired,
         mounted,
@@ -152,13 +155,18 @@ fn follow_source(rotation: &Rotation<'_>, source: SourcePlan<'_>, plan: &mut Cer
 fn client_authorities(
     desired: &Desired,
     certificates: &Certificates,
+    may_run_need: bool,
 ) -> (Vec<Authority>, Option<Wait>) {
     let mounted = certificates.mounted.iter().flat_map(|mounted| {
         let own = digests(&mounted.authorities);
         mounted.client_authorities.iter().filter(move |it| !own.contains(&it.sha256))
     });
     let Some(tls) = &desired.tls else { return (mounted.cloned().collect(), None) };
-    let Some(name) = &tls.client.ca_secret_name else { return (Vec::new(), None) };
+    let Some(name) = &tls.client.ca_secret_name else {
+        // Until its restart, a server with `Need` would otherwise refuse every client of those CAs.
+        let is_kept = may_run_need && desired.servers.tls.client_auth != ClientAuth::Need;
+        return (mounted.filter(|_| is_kept).cloned().collect(), None);
+    };
     let (reason, problem) = match &certificates.client_ca {
         Some(secret) if !secret.authorities.is_empty() => {
             return (secret.authorities.clone(), None);

@@ -4,6 +4,7 @@ use super::finding::{Finding, all_servers_are, unknown_finding};
 use super::standby;
 use crate::crd::ZabClusterStatus;
 use crate::model::reasons::{ConditionStatus, ConditionType, Property, Reason};
+use crate::observed::inventory::Pod;
 use crate::observed::server::{Server, not_up_message};
 use crate::outcome::Outcome;
 use crate::plan::format::counted;
@@ -190,10 +191,11 @@ fn is_first_start(report: &Report, recorded: &ZabClusterStatus) -> bool {
         i64::try_from(age).unwrap_or(i64::MAX)
     };
     // A pod briefly has no node while its volume is provisioned, and cannot be created until its
-    // namespace has a service account.
+    // namespace has a service account. A Secret may arrive just after the ZabCluster.
     let is_waiting = |server: &Server| {
         let lacks_account = server.create_error.iter().any(|it| it.contains("serviceaccount"));
-        (lacks_account || server.has_no_node()) && seconds(server) < STUCK_SECONDS
+        let lacks_source = server.live_pod().is_some_and(Pod::lacks_volume_source);
+        (lacks_account || lacks_source || server.has_no_node()) && seconds(server) < STUCK_SECONDS
     };
     let is_failing = |server: &Server| server.is_stuck() && !is_waiting(server);
     if down().any(is_failing) || report.wait(&[Reason::CannotStart, Reason::DataLost]).is_some() {

@@ -335,6 +335,7 @@ impl World {
                 && self.objects.contains_key(&key(Kind::ConfigMap, &map))
                 && self.node_of(name, pod).is_some()
                 && self.has_certificate(&pod.tls)
+                && self.mount_error(pod).is_none()
                 && self.has_complete_data(name, pod)
         };
         let starting: Vec<String> =

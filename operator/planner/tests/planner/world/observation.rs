@@ -8,6 +8,7 @@ use planner::error::ObserveError;
 use planner::model::desired::Desired;
 use planner::names;
 use planner::objects;
+use planner::observed::inventory::start_errors::FAILED_MOUNT;
 use planner::observed::inventory::{
     ContainerState, Inventory, Kind, ObservedServers, Pod, Pools, ReadError, Readiness,
     StoredBootstrap, StoredMemberTable, ensemble, former, parse,
@@ -199,7 +200,7 @@ impl World {
         let (set, _) = name.rsplit_once('-').unwrap();
         let node = self.node_of(name, pod);
         let has_node = node.is_some();
-        let observed = Pod {
+        let mut observed = Pod {
             uid: pod.uid.clone(),
             resource_version: pod.version.to_string(),
             revision: Some(pod.revision.clone()),
@@ -221,6 +222,7 @@ impl World {
             },
             fails_probe: pod.ready == Some(false) && !self.servers.serves(name, self.now),
             is_marked_lost: false,
+            missing: Vec::new(),
             unready: pod.unready.clone().map(|name| {
                 let (reason, message) = ("ImagePullBackOff".to_owned(), String::new());
                 (name, ContainerState::Stopped { reason, message })
@@ -232,6 +234,7 @@ impl World {
             } else {
                 let reason = match has_node {
                     false => "Unschedulable",
+                    true if self.mount_error(pod).is_some() => "ContainerCreating",
                     true if !self.can_pull(&pod.image) => "ImagePullBackOff",
                     true if !self.has_complete_data(name, pod) => "CrashLoopBackOff",
                     true => "Waiting",
@@ -240,6 +243,9 @@ impl World {
                 ContainerState::Stopped { reason: reason.to_owned(), message: message.to_owned() }
             },
         };
+        if let Some(message) = self.mount_error(pod).filter(|_| observed.is_being_created()) {
+            observed.add_start_error(FAILED_MOUNT, &message);
+        }
         (name.to_owned(), observed)
     }
 }
