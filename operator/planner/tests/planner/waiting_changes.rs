@@ -102,6 +102,10 @@ impl Setup {
     fn check_edit(&self, spec: ZabClusterSpec) {
         let mut edited = self.clone();
         edited.world.edit(|old| *old = spec);
+        // Another source or a promotion ends the following anyway.
+        let source =
+            |it: &Self| it.world.desired().standby.map(|it| (it.source.voters, it.promote));
+        let is_same_source = source(self) == source(&edited);
         for _ in 0..3 {
             edited.reconcile();
             let world = &edited.world;
@@ -112,7 +116,7 @@ impl Setup {
             let revisions =
                 Vec::from_iter(pods.iter().map(|it| Revision::read(&it.content).unwrap()));
             for (pod, revision) in pods.into_iter().zip(&revisions) {
-                check_config_maps(world, revision);
+                check_config_maps(world, revision, is_same_source);
                 check_certificates(world, revision);
                 check_services(world, revision);
                 check_connection_secret(world, pod);
@@ -140,7 +144,7 @@ impl Setup {
     }
 }
 
-fn check_config_maps(world: &World, revision: &Revision) {
+fn check_config_maps(world: &World, revision: &Revision, is_same_source: bool) {
     let own = key(Kind::ConfigMap, &names::revision_config_map("x", revision.name()));
     assert_eq!(world.objects[&own]["data"]["zoo.cfg"], revision.zoo_cfg);
     let members = &world.objects[&key(Kind::ConfigMap, "x-members")]["data"][DYNAMIC_CFG_KEY];
@@ -148,7 +152,7 @@ fn check_config_maps(world: &World, revision: &Revision) {
     let mounts = revision.pods["spec"]["containers"][0]["volumeMounts"].as_array().unwrap();
     // Once a server runs the new revision, it needs the credentials, and the others follow it.
     let revisions = world.pods.values().filter(|pod| !pod.is_bad()).map(|pod| &pod.revision);
-    let is_held = BTreeSet::from_iter(revisions).len() == 1;
+    let is_held = is_same_source && BTreeSet::from_iter(revisions).len() == 1;
     for path in words.filter_map(|word| Some(word.split_once("=/")?.1)).filter(|_| is_held) {
         let is_mounted = mounts.iter().any(|it| it["mountPath"] == format!("/{path}"));
         assert!(is_mounted, "the members ConfigMap names /{path}, which is not mounted");
@@ -165,6 +169,7 @@ fn check_certificates(world: &World, revision: &Revision) {
         let tls = world.cluster.spec.tls.as_ref();
         let is_still_needed = Stage::requested(tls).client_auth == revision.tls.client_auth;
         let expected = match tls.and_then(|tls| tls.client.ca_secret_name.as_deref()) {
+            _ if world.cluster.spec.maintenance.paused => Some("client-ca"),
             Some("a") => Some("other-ca"),
             None if is_still_needed => None,
             _ => Some("client-ca"),
