@@ -1,5 +1,7 @@
 //! A rollout waits for `spec.rollout.windows`, unless the user skips them.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Context as _, Result, ensure};
 use e2e::commands::Kubectl;
 use e2e::kubernetes::fixture::TIMEOUT;
@@ -58,6 +60,42 @@ fn rollout_waits_for_its_window_unless_the_user_restarts_now() {
         let is_in_window = |it: &String| it[11..] >= *opening || opening.starts_with("23:5");
         let times = created(kubectl)?;
         ensure!(times.iter().all(is_in_window), "{times:?} are not all after {opening}");
+        Ok(())
+    });
+}
+
+/// The operator learns of the missing ConfigMap from the words of a real kubelet.
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn deleted_voter_gets_the_pending_revision_if_its_config_map_was_pruned() {
+    with_operator("pruned", |fixture| {
+        let (kubectl, windows) = (fixture.kubectl, window_in(600)?);
+        let mount = |name: &str| {
+            kubectl.run(&["create", "configmap", name])?;
+            let mounts = json!([{ "name": "extra", "mountPath": "/extra" }]);
+            let template = json!({ "spec": {
+                "volumes": [{ "name": "extra", "configMap": { "name": name } }],
+                "containers": [{ "name": "server", "volumeMounts": mounts }],
+            }});
+            let rollout = json!({ "minReadySeconds": 0, "windows": windows });
+            let fields = json!({ "pods": { "template": template }, "rollout": rollout });
+            fixture.apply(NAME, &spec(3, fields))
+        };
+        mount("old")?;
+        wait_for_status(kubectl, "Ready")?;
+        mount("new")?;
+        wait_for_status(kubectl, "WaitingForWindow")?;
+        let (before, pod) = (created(kubectl)?, format!("{NAME}-0"));
+        kubectl.run(&["delete", "configmap", "old"])?;
+        let start = Instant::now();
+        kubectl.run(&["delete", "pod", &pod])?;
+        wait_for(TIMEOUT, "the cause in the status", || {
+            let plan = kubectl.get(&["zab", NAME])?["status"]["plan"].to_string();
+            Ok(plan.contains("FailedMount").then_some(()))
+        })?;
+        wait_for_status(kubectl, "WaitingForWindow")?;
+        ensure!(start.elapsed() < Duration::from_mins(2), "it took {:?}", start.elapsed());
+        ensure!(created(kubectl)?[1..] == before[1..], "a healthy server restarted");
         Ok(())
     });
 }

@@ -41,7 +41,10 @@ fn stopped(reason: &str, message: &str) -> ContainerState {
 fn waiting_pod(spec: &Value, init_message: Option<&str>) -> Pod {
     let waiting = |name: &str, reason: &str| {
         let state = json!({ "waiting": { "reason": reason, "message": init_message } });
-        json!({ "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state })
+        json!({
+            "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0,
+            "state": state,
+        })
     };
     let world = World::new(json!({ "tls": {}, "pods": { "template": { "spec": spec } } }));
     let revision = planner::objects::pods::revision(&world.desired());
@@ -62,7 +65,9 @@ fn only_objects_that_the_user_has_named_count_as_missing() {
     let sources = json!([{ "configMap": { "name": "a" } }, { "secret": { "name": "b" } }]);
     let csi = json!({ "driver": "d", "nodePublishSecretRef": { "name": "c" } });
     let spec = json!({
-        "volumes": [{ "name": "p", "projected": { "sources": sources } }, { "name": "v", "csi": csi }],
+        "volumes": [
+            { "name": "p", "projected": { "sources": sources } }, { "name": "v", "csi": csi },
+        ],
         "initContainers": [{ "name": "init", "envFrom": [{ "secretRef": { "name": "e" } }] }],
     });
     let names = |pod: &Pod| Vec::from_iter(pod.missing.iter().map(ToString::to_string)).join(", ");

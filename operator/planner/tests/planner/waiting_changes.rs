@@ -106,7 +106,7 @@ impl Setup {
         let source =
             |it: &Self| it.world.desired().standby.map(|it| (it.source.voters, it.promote));
         let is_same_source = source(self) == source(&edited);
-        for _ in 0..3 {
+        for round in 0..3 {
             edited.reconcile();
             let world = &edited.world;
             let is_running = |(name, _): &(&String, _)| world.servers.has_process(name);
@@ -117,7 +117,7 @@ impl Setup {
                 Vec::from_iter(pods.iter().map(|it| Revision::read(&it.content).unwrap()));
             for (pod, revision) in pods.into_iter().zip(&revisions) {
                 check_config_maps(world, revision, is_same_source);
-                check_certificates(world, revision);
+                check_certificates(world, revision, round == 0);
                 check_services(world, revision);
                 check_connection_secret(world, pod);
             }
@@ -159,7 +159,7 @@ fn check_config_maps(world: &World, revision: &Revision, is_same_source: bool) {
     }
 }
 
-fn check_certificates(world: &World, revision: &Revision) {
+fn check_certificates(world: &World, revision: &Revision, is_first_reconcile: bool) {
     if !revision.zoo_cfg.contains("/zab-tls/") {
         return;
     }
@@ -168,13 +168,15 @@ fn check_certificates(world: &World, revision: &Revision) {
     if revision.zoo_cfg.contains("ssl.clientAuth=need") {
         let tls = world.cluster.spec.tls.as_ref();
         let is_still_needed = Stage::requested(tls).client_auth == revision.tls.client_auth;
+        let trusted = digests(&mounted.client_authorities);
+        // A reconcile writes one Secret, and that of the servers' own CA comes first.
+        let is_pending = is_first_reconcile && trusted.contains("client-ca");
         let expected = match tls.and_then(|tls| tls.client.ca_secret_name.as_deref()) {
-            _ if world.cluster.spec.maintenance.paused => Some("client-ca"),
+            _ if is_pending || world.cluster.spec.maintenance.paused => Some("client-ca"),
             Some("a") => Some("other-ca"),
             None if is_still_needed => None,
             _ => Some("client-ca"),
         };
-        let trusted = digests(&mounted.client_authorities);
         let own = digests(&mounted.authorities);
         let further = trusted.iter().find(|it| !own.contains(*it) || Some(&***it) == expected);
         assert_eq!(further.map(String::as_str), expected, "the CA for client certificates");
@@ -236,6 +238,8 @@ fn policy_certificates_and_source_credentials_follow_the_running_revision() {
 }
 
 mod properties {
+    use std::cell::OnceCell;
+
     use super::*;
 
     #[test]
@@ -244,17 +248,24 @@ mod properties {
         HOLDS.into_iter().for_each(|hold| check_fields(hold, |_| true));
     }
 
+    thread_local! {
+        /// Starting an ensemble takes much longer than a case, so the cases share them.
+        static SETUPS: [[OnceCell<Setup>; 3]; 4] = Default::default();
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { cases: 4, ..ProptestConfig::default() })]
 
         /// The edits are of one block, because the fields of a block depend on each other.
         #[test]
         fn running_revision_keeps_working_after_several_edits(
-            (spec, hold) in (0..4_usize, prop::sample::select(&HOLDS[..])),
+            (spec, hold) in (0..4_usize, 0..3_usize),
             block in prop::sample::select(&["/tls", "/pods", "/bootstrap/fromZoo", "/"][..]),
             picks in prop::collection::vec(any::<prop::sample::Index>(), 2..6),
         ) {
-            let (schema, setup) = (Schema::new(), Setup::new(&specs()[spec], hold));
+            let start = || Setup::new(&specs()[spec], HOLDS[hold]);
+            let setup = SETUPS.with(|setups| setups[spec][hold].get_or_init(start).clone());
+            let schema = Schema::new();
             let mut edits = schema.edits();
             edits.retain(|edit| edit.field.starts_with(block));
             let apply = |spec: ZabClusterSpec, pick: &prop::sample::Index| {

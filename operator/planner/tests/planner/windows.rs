@@ -107,7 +107,9 @@ fn pool_edit_skips_the_window_with_its_own_nonce_however_late_it_arrives() {
     run(&mut world, 20, |_| {});
     let edit = |world: &mut World, memory: &str, nonce: &str| {
         let resources = json!({ "limits": { "memory": memory } });
-        let spec = json!({ "cluster": "x", "replicas": 2, "resources": resources, "skipWindowNonce": nonce });
+        let spec = json!({
+            "cluster": "x", "replicas": 2, "resources": resources, "skipWindowNonce": nonce,
+        });
         world.pools.get_mut("reads").unwrap().spec = serde_json::from_value(spec).unwrap();
     };
     let updated = |world: &mut World, text: &str| {
