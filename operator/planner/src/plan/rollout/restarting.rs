@@ -6,12 +6,12 @@ use super::RolloutState;
 use super::cordon;
 use super::phase::Phase;
 use super::restart_order;
-use crate::model::deadlines::NEW_NODE;
+use crate::model::deadlines::{NEW_NODE, SHORT};
 use crate::model::drift;
 use crate::model::reasons::Reason;
 use crate::model::revision::template_revision;
 use crate::objects;
-use crate::observed::inventory::Kind;
+use crate::observed::inventory::{Kind, Pod};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::{Server, ServerState};
 use crate::plan::context::PlanContext;
@@ -224,7 +224,7 @@ fn restart(
     }
     let old = pod.revision.as_ref().and_then(|name| context.revision(name));
     let what = old.map_or_else(|| "its revision is unknown".to_owned(), |old| new.difference(&old));
-    Some(Step::restart_pod(permit, &server.member, pod, &format!("{what}{note}")))
+    Some(Step::restart_pod(permit, pod, &format!("{what}{note}")))
 }
 
 /// Plans the restart of `server` on its current revision, or adds a wait. `need` follows the words
@@ -254,10 +254,7 @@ pub fn restart_unchanged(
         }
         Err(it) => builder.wait_until(it.left(), Reason::RollingRestart, format!("{due}; {it}.")),
         Ok(permit) => {
-            let pod = server.pod.iter();
-            builder
-                .steps
-                .extend(pod.map(|it| Step::restart_pod(permit, &server.member, it, cause)));
+            builder.steps.extend(server.pod.as_ref().map(|it| Step::restart_pod(permit, it, cause)))
         }
     }
 }
@@ -294,6 +291,8 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     });
     let allowed_seconds = match server.may_get_a_new_node() {
         true => NEW_NODE.as_secs(),
+        // Another controller, such as cert-manager, may be about to create the object.
+        false if server.live_pod().is_some_and(Pod::lacks_volume_source) => SHORT.as_secs(),
         false => STUCK_SECONDS.unsigned_abs(),
     };
     let has_lasted =

@@ -3,7 +3,8 @@
 use super::finding::{Finding, all_servers_are, unknown_finding};
 use super::standby;
 use crate::crd::ZabClusterStatus;
-use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
+use crate::model::reasons::{ConditionStatus, ConditionType, Property, Reason};
+use crate::observed::inventory::Pod;
 use crate::observed::server::{Server, not_up_message};
 use crate::outcome::Outcome;
 use crate::plan::format::counted;
@@ -13,16 +14,6 @@ use crate::plan::step::Step;
 use crate::plan::timing::{LOST_SECONDS, STUCK_SECONDS};
 use crate::plan::{Plan, Report};
 use crate::status::stalls;
-
-/// The waits of changes that continue although all servers run the target revision.
-const GRADUAL_CHANGES: [Reason; 6] = [
-    Reason::NodeCordoned,
-    Reason::ReplacingVolumes,
-    Reason::RollingRestart,
-    Reason::StorageClassChanging,
-    Reason::StorageClassUnproven,
-    Reason::TlsChanging,
-];
 
 pub(super) fn progressing(plan: &Plan, outcome: &Outcome, status: &ZabClusterStatus) -> Finding {
     let (type_, report) = (ConditionType::Progressing, &plan.report);
@@ -57,11 +48,9 @@ fn current_activity(report: &Report, outcome: &Outcome, status: &ZabClusterStatu
     // A renewal must not make the ensemble unready. `CertificatesValid` reports it.
     let is_applying = !is_postponed && !outcome.done.iter().all(Step::is_for_certificates);
     let elections = status.rollout.as_ref().map_or(0, |rollout| rollout.elections);
+    let gradual = report.waits.iter().find(|wait| wait.reason.is(Property::Progressing));
     match &rolling.phase {
-        phase
-            if let Some(wait) =
-                report.wait(&GRADUAL_CHANGES).filter(|_| phase.is_at_rest() && report.formed) =>
-        {
+        phase if let Some(wait) = gradual.filter(|_| phase.is_at_rest() && report.formed) => {
             Finding::from_wait(ConditionType::Progressing, ConditionStatus::True, wait)
         }
         Phase::Rolling | Phase::Cordoned => finding(
@@ -202,10 +191,11 @@ fn is_first_start(report: &Report, recorded: &ZabClusterStatus) -> bool {
         i64::try_from(age).unwrap_or(i64::MAX)
     };
     // A pod briefly has no node while its volume is provisioned, and cannot be created until its
-    // namespace has a service account.
+    // namespace has a service account. A Secret may arrive just after the ZabCluster.
     let is_waiting = |server: &Server| {
         let lacks_account = server.create_error.iter().any(|it| it.contains("serviceaccount"));
-        (lacks_account || server.has_no_node()) && seconds(server) < STUCK_SECONDS
+        let lacks_source = server.live_pod().is_some_and(Pod::lacks_volume_source);
+        (lacks_account || lacks_source || server.has_no_node()) && seconds(server) < STUCK_SECONDS
     };
     let is_failing = |server: &Server| server.is_stuck() && !is_waiting(server);
     if down().any(is_failing) || report.wait(&[Reason::CannotStart, Reason::DataLost]).is_some() {

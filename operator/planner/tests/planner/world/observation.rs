@@ -8,6 +8,7 @@ use planner::error::ObserveError;
 use planner::model::desired::Desired;
 use planner::names;
 use planner::objects;
+use planner::observed::inventory::start_errors::FAILED_MOUNT;
 use planner::observed::inventory::{
     ContainerState, Inventory, Kind, ObservedServers, Pod, Pools, ReadError, Readiness,
     StoredBootstrap, StoredMemberTable, ensemble, former, parse,
@@ -201,7 +202,7 @@ impl World {
         let has_node = node.is_some();
         let stateful_set = self.objects.get(&key(Kind::StatefulSet, set));
         let labels = stateful_set.map(|it| &it["spec"]["template"]["metadata"]["labels"]);
-        let observed = Pod {
+        let mut observed = Pod {
             labels: labels
                 .and_then(|it| serde::Deserialize::deserialize(it).ok())
                 .unwrap_or_default(),
@@ -226,6 +227,7 @@ impl World {
             },
             fails_probe: pod.ready == Some(false) && !self.servers.serves(name, self.now),
             is_marked_lost: false,
+            missing: Vec::new(),
             unready: pod.unready.clone().map(|name| {
                 let (reason, message) = ("ImagePullBackOff".to_owned(), String::new());
                 (name, ContainerState::Stopped { reason, message })
@@ -237,6 +239,7 @@ impl World {
             } else {
                 let reason = match has_node {
                     false => "Unschedulable",
+                    true if self.mount_error(pod).is_some() => "ContainerCreating",
                     true if !self.can_pull(&pod.image) => "ImagePullBackOff",
                     true if !self.has_complete_data(name, pod) => "CrashLoopBackOff",
                     true => "Waiting",
@@ -245,6 +248,9 @@ impl World {
                 ContainerState::Stopped { reason: reason.to_owned(), message: message.to_owned() }
             },
         };
+        if let Some(message) = self.mount_error(pod).filter(|_| observed.is_being_created()) {
+            observed.add_start_error(FAILED_MOUNT, &message);
+        }
         (name.to_owned(), observed)
     }
 }
