@@ -24,6 +24,7 @@ mod sites;
 mod backup;
 
 mod from_backup;
+mod from_volume;
 
 mod bootstrap;
 
@@ -48,6 +49,7 @@ pub use bootstrap::{
 pub use config::{ConfigValue, OWNED_CONFIG_KEYS};
 pub use disruption::{Budget, Disruption, UnhealthyPodEvictionPolicy};
 pub use from_backup::{FromBackup, RestoreTarget};
+pub use from_volume::FromVolume;
 pub use image::{Image, PullPolicy};
 pub use leader_transfer::LeaderTransferRequest;
 pub use maintenance::{Maintenance, Mode};
@@ -401,6 +403,11 @@ pub struct ZabClusterSpec {
     /// Protection from voluntary disruption, such as node drains.
     #[serde(default)]
     pub disruption: Disruption,
+
+    /// If true, the API server refuses to delete this ZabCluster, unless its namespace is being
+    /// deleted. The DeletionProtected condition says whether the policy for that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
 }
 
 impl ZabClusterSpec {

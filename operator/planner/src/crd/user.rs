@@ -134,6 +134,11 @@ pub struct ZabUserSpec {
     /// to other namespaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
+
+    /// If true, the API server refuses to delete this ZabUser, unless its namespace is being
+    /// deleted. The DeletionProtected condition says whether the policy for that is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_protection: Option<bool>,
 }
 
 /// A client certificate. It is renewed when a third of its lifetime is left.

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::from_backup::FromBackup;
+use super::from_volume::FromVolume;
 
 /// Where a new ensemble gets its data. It has no effect on an ensemble that already has data.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -13,12 +14,18 @@ use super::from_backup::FromBackup;
     crates(kube_core = "::kube_core"),
     validation = Rule::new("!has(self.fromBackup) || !has(self.fromZooKeeper)")
         .message("set only one of fromBackup and fromZooKeeper"),
+    validation = Rule::new("!has(self.fromVolume) || !has(self.fromBackup) && !has(self.fromZooKeeper)")
+        .message("set only one of fromVolume, fromBackup and fromZooKeeper"),
 )]
 pub struct Bootstrap {
     /// Restores an archive that `spec.backup` or `zab backup` has written. No server starts before
     /// the restore has succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_backup: Option<FromBackup>,
+    /// Copies the files of a standalone Apache ZooKeeper or zab-server, once that has stopped. No
+    /// server starts before the copy has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_volume: Option<FromVolume>,
     /// Follows a running Apache ZooKeeper ensemble or `ZabCluster`, the source, as a standby. The
     /// servers serve clients and forward writes to the source until they are promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
