@@ -36,7 +36,8 @@ pub(crate) enum Command {
     /// Take, list, verify and prune backups
     #[command(subcommand)]
     Backup(backup::Command),
-    /// Restore a backup into a data directory, or a subtree into a running ensemble
+    /// Restore a backup or a stopped server's files into a data directory, or a subtree into a
+    /// running ensemble
     Restore(Box<restore::Options>),
     /// Print the member files that promote a standby without Kubernetes
     Standby(standby::Command),

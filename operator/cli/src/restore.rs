@@ -1,11 +1,12 @@
 //! `restore`: rebuilds the data of one point in an archive, as a data directory or as a subtree of
-//! a running ensemble.
+//! a running ensemble. The files of a stopped server are another source for a data directory.
 
 mod options;
 mod source;
 
 mod load;
 mod sequence;
+mod server_files;
 
 mod directory;
 mod subtree;

@@ -17,7 +17,7 @@ const HEADING: &str = "Store options";
 pub(crate) struct StoreArguments {
     /// A directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(env = "ZABCLI_STORE", hide_env_values = true)]
-    store: String,
+    pub(crate) store: String,
     /// The archive to use, if the store has several. For a server without an ensemble id, it names
     /// the archive to write
     #[arg(long, value_name = "ID", value_parser = ensemble_id, help_heading = HEADING)]

@@ -5,12 +5,13 @@ use std::path::Path;
 use ::backup::restore::{self, Directory, DirectoryError, EPOCH_MAX, Reader, Record};
 use ::backup::target::Target;
 use anyhow::Result;
+use rustix::fs::Mode;
 use serde_json::{Value, json};
-use tree::FrozenTree;
+use tree::{DataTree, FrozenTree};
 use zab::Epoch;
 
-use super::load;
 use super::options::Options;
+use super::{load, server_files};
 use crate::backup::failure::convert;
 use crate::console::{Console, Progress};
 use crate::exit::Code;
@@ -25,6 +26,12 @@ pub(super) fn run(
     invocation.reject_connection()?;
     let console = invocation.console;
     let log_dir = options.directory.log_dir.as_deref().unwrap_or(data_dir);
+    if options.files.from_files {
+        server_files::check_destination(options, data_dir)?;
+    }
+    if options.directory.group_writable {
+        rustix::process::umask(Mode::WOTH);
+    }
     let open = if options.dry_run { Directory::inspect } else { Directory::open };
     let mut directory = open(data_dir, log_dir).map_err(failure)?;
     let path = directory.path().to_owned();
@@ -52,7 +59,8 @@ pub(super) fn run(
 /// Returns the result of an earlier run with the same arguments, which need not be repeated.
 fn earlier_result(options: &Options, directory: &Directory) -> Result<Option<Value>> {
     let Some(earlier) = directory.finished() else { return Ok(None) };
-    if earlier.request == request(options, &target(options)?) {
+    // A server may have run on its files since the earlier restore.
+    if !options.files.from_files && earlier.request == request(options, &target(options)?) {
         let mut result = earlier.result.clone();
         (result["alreadyRestored"], result["dryRun"]) = (json!(true), json!(options.dry_run));
         return Ok(Some(result));
@@ -96,41 +104,67 @@ struct Rebuilt {
 /// The size of a znode in a snapshot, without its path and data.
 const ZNODE_BYTES: u64 = 76;
 
-fn rebuild(options: &Options, invocation: &Invocation<'_>) -> Result<(Rebuilt, Record)> {
-    let (target, runtime) = (target(options)?, invocation.runtime()?);
-    let (store, catalog) = runtime.block_on(options.store.load())?;
+/// Returns the epoch to start in. `highest` is that of the source.
+fn choose_epoch(
+    options: &Options,
+    highest: Epoch,
+    default: impl FnOnce() -> Result<Epoch>,
+) -> Result<Epoch> {
+    let source = if options.files.from_files { "server's files" } else { "archive" };
     let epoch = match options.directory.epoch.map(Epoch) {
-        Some(epoch) if epoch <= catalog.highest_zxid().epoch() => {
+        Some(epoch) if epoch <= highest => {
             return Err(Code::Usage.error(format!(
-                "--epoch must be above {}, the highest epoch in the archive",
-                catalog.highest_zxid().epoch()
+                "--epoch must be above {highest}, the highest epoch in the {source}"
             )));
         }
         Some(epoch) => epoch,
-        None => runtime.block_on(restore::default_epoch(&store, &catalog)).map_err(convert)?,
+        None => default()?,
     };
     if epoch > EPOCH_MAX {
         return Err(Code::Usage.error(format!(
             "the store has epochs near the limit of {EPOCH_MAX}. Pass a lower --epoch"
         )));
     }
+    Ok(epoch)
+}
+
+fn rebuild(options: &Options, invocation: &Invocation<'_>) -> Result<(Rebuilt, Record)> {
+    if options.files.from_files {
+        let (state, result) = server_files::load(options, invocation.console)?;
+        let epoch = choose_epoch(options, state.epoch, || Ok(state.default_epoch()))?;
+        let request = json!({ "files": options.store.identity() });
+        return Ok(start_ensemble(options, state.tree, epoch, (request, result)));
+    }
+    let (target, runtime) = (target(options)?, invocation.runtime()?);
+    let (store, catalog) = runtime.block_on(options.store.load())?;
+    let epoch = choose_epoch(options, catalog.highest_zxid().epoch(), || {
+        runtime.block_on(restore::default_epoch(&store, &catalog)).map_err(convert)
+    })?;
     let (reader, timeline) = (Reader::new(store, runtime), options.timeline.as_deref());
     let replayed =
         load::load(options, (&reader, &catalog), (&target, timeline), invocation.console)?;
-    let mut result = load::point_json(&catalog, &replayed);
-    let mut tree = replayed.tree;
+    let result = load::point_json(&catalog, &replayed);
+    Ok(start_ensemble(options, replayed.tree, epoch, (request(options, &target), result)))
+}
+
+fn start_ensemble(
+    options: &Options,
+    mut tree: DataTree,
+    epoch: Epoch,
+    (request, mut result): (Value, Value),
+) -> (Rebuilt, Record) {
     let start = restore::start_ensemble(&mut tree, epoch);
     result["znodes"] = json!(tree.node_count());
     result["sessionsClosed"] = json!(start.sessions);
     result["ephemeralsDeleted"] = json!(start.ephemerals);
     result["epoch"] = json!(epoch.0);
     (result["alreadyRestored"], result["dryRun"]) = (json!(false), json!(options.dry_run));
-    let record = Record { snapshot_zxid: start.zxid.0, request: request(options, &target), result };
+    let record = Record { snapshot_zxid: start.zxid.0, request, result };
     let estimated_bytes = tree.data_size() + tree.node_count() as u64 * ZNODE_BYTES;
     let rebuilt = Rebuilt { tree: tree.freeze(), estimated_bytes };
     // The process ends soon, and freeing millions of znodes one by one would take a second.
     std::mem::forget(tree);
-    Ok((rebuilt, record))
+    (rebuilt, record)
 }
 
 fn show(result: Value, path: &Path, console: &Console) -> Result<Value> {

@@ -62,6 +62,9 @@ pub(super) fn point_json(catalog: &Catalog, replayed: &Replayed) -> Value {
 /// Describes the point in a result.
 pub(super) fn point_text(result: &Value) -> String {
     let text = |name: &str| result[name].as_str().unwrap_or_default();
+    if result["source"].is_string() {
+        return format!("zxid {} of {}", text("zxid"), text("source"));
+    }
     let transactions = format::count(result["transactions"].as_u64().unwrap_or(0), "transaction");
     format!(
         "zxid {} of {} (backup {} and {transactions})",

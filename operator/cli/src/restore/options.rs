@@ -19,7 +19,11 @@ use crate::result_file::ResultFile;
 const EXAMPLES: &str = "Examples:
   zab restore s3://backups/zk --to latest --data-dir /var/lib/zab
   zab restore s3://backups/zk --to '2026-12-27 09:15 UTC' --data-dir /var/lib/zab
-  zab restore s3://backups/zk --before-delete --path /app --dry-run";
+  zab restore s3://backups/zk --before-delete --path /app --dry-run
+  zab restore /mnt/zookeeper --from-files --data-dir /var/lib/zab";
+
+/// The options that choose a point in an archive.
+const ARCHIVE_POINTS: [&str; 3] = ["to", "backup", "before_delete"];
 
 /// The time that `10m ago` counts back from. It is the same in every step of a restore.
 static NOW: LazyLock<Timestamp> = LazyLock::new(Timestamp::now);
@@ -28,7 +32,7 @@ static NOW: LazyLock<Timestamp> = LazyLock::new(Timestamp::now);
 #[group(id = "restore")]
 #[command(
     after_help = EXAMPLES,
-    group(ArgGroup::new("point").required(true).args(["to", "backup", "before_delete"])),
+    group(ArgGroup::new("point").required(true).args(["to", "backup", "before_delete", "from_files"])),
     group(ArgGroup::new("destination").required(true).args(["data_dir", "path"]))
 )]
 pub(crate) struct Options {
@@ -58,6 +62,8 @@ pub(crate) struct Options {
     #[command(flatten)]
     pub(super) directory: DirectoryOptions,
     #[command(flatten)]
+    pub(super) files: FilesOptions,
+    #[command(flatten)]
     pub(super) subtree: SubtreeOptions,
 }
 
@@ -77,6 +83,29 @@ pub(super) struct DirectoryOptions {
     #[arg(long, conflicts_with = "path")]
     #[arg(value_parser = value_parser!(u32).range(1..=i64::from(EPOCH_MAX.0)))]
     pub(super) epoch: Option<u32>,
+    /// Let the group write the new files, for a server that runs as another user
+    #[arg(long, conflicts_with = "path")]
+    pub(super) group_writable: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Restore the files of a stopped server")]
+pub(super) struct FilesOptions {
+    /// STORE is a directory or a volume with the files of Apache ZooKeeper or zab-server
+    #[arg(long, conflicts_with_all = ["path", "timeline", "ensemble_id"])]
+    pub(super) from_files: bool,
+    /// The directory or volume that has the server's dataLogDir, if STORE does not
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ARCHIVE_POINTS)]
+    pub(super) source_log_volume: Option<PathBuf>,
+    /// The server's dataDir, relative to STORE [default: the only directory with snapshots]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ARCHIVE_POINTS)]
+    pub(super) source_path: Option<PathBuf>,
+    /// The server's dataLogDir, relative to its volume [default: the only directory with logs]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ARCHIVE_POINTS)]
+    pub(super) source_log_path: Option<PathBuf>,
+    /// Continue if the server was one member of a larger ensemble, and so can lack writes
+    #[arg(long, conflicts_with_all = ARCHIVE_POINTS)]
+    pub(super) accept_ensemble_member: bool,
 }
 
 #[derive(Debug, clap::Args)]

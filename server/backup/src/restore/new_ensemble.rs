@@ -34,7 +34,11 @@ pub async fn default_epoch(store: &Store, chosen: &Catalog) -> Result<Epoch> {
             other => highest = highest.max(other?.highest_zxid()),
         }
     }
-    Ok(Epoch(highest.epoch().0.saturating_add(EPOCH_GAP)))
+    Ok(epoch_after(highest.epoch()))
+}
+
+pub(super) fn epoch_after(highest: Epoch) -> Epoch {
+    Epoch(highest.0.saturating_add(EPOCH_GAP))
 }
 
 /// What [`start_ensemble`] has changed.
