@@ -96,6 +96,11 @@ spec:
                 x-kubernetes-validations:
                 - message: cluster is immutable; create a new ZabUser for the other ZabCluster
                   rule: self == oldSelf
+              deletionProtection:
+                description: |-
+                  If true, the API server refuses to delete this ZabUser, unless its namespace is being
+                  deleted. The DeletionProtected condition says whether the policy for that is installed.
+                type: boolean
               passwordSecret:
                 description: |-
                   Secret with the password. If unset, the operator generates one. Changing the password in

@@ -37,7 +37,8 @@ crds:
   # Install no operator, but only the CRDs, their admission policies and the roles of rbac.aggregate.
   # Other releases, such as those of namespace admins, then set crds.install to false.
   only: false
-  # Install a ValidatingAdmissionPolicy that refuses to delete the CRDs. Defaults to admissionWarnings.
+  # Install the ValidatingAdmissionPolicies that refuse to delete the CRDs, and the resources that have
+  # spec.deletionProtection. Defaults to admissionWarnings.
   # protect: true
 
 # Install a ValidatingAdmissionPolicy together with the CRDs. It rejects nothing, but makes kubectl warn about

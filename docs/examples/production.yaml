@@ -13,6 +13,8 @@ metadata:
   name: example
 spec:
   replicas: 3
+  # Set this to false before you delete the ensemble.
+  deletionProtection: true
   # Each topologyValue is a value of the node label topology.kubernetes.io/zone.
   zones:
     - name: a
@@ -68,6 +70,7 @@ metadata:
   name: orders
 spec:
   cluster: example
+  deletionProtection: true
 ---
 apiVersion: zab.dev/v1
 kind: ZabBackupSchedule

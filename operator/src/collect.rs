@@ -5,6 +5,8 @@
 //! possibly stale cached one. This matters because decisions based on the inventory can stop
 //! servers.
 
+mod from_volume;
+
 mod from_backup;
 mod outside;
 mod volume_probe;
@@ -100,6 +102,7 @@ pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterSta
         spares: Spares::default(),
         config_maps,
         has_full_names: Ok(false),
+        is_protected: None,
     };
     Box::pin(read_on_demand(client, desired, &mut inventory)).await;
     inventory

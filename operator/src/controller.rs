@@ -27,6 +27,7 @@ use tracing::{Instrument, error, info, info_span, warn};
 use crate::api_server::{self, with_timeout};
 use crate::backups;
 use crate::definition;
+use crate::deletion_policy::DeletionPolicy;
 use crate::error::Error;
 use crate::events::EventRecorder;
 use crate::http::{self, Endpoints};
@@ -192,6 +193,7 @@ async fn control(
         cache: InventoryCache::default(),
         network_policies: NetworkPolicies::default(),
         nodes: WatchedNodes::default(),
+        deletion_policy: DeletionPolicy::default(),
         lost_servers: LostServers::default(),
         memories: Mutex::new(HashMap::new()),
         contentions: Mutex::new(HashMap::new()),

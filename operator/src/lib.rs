@@ -18,6 +18,7 @@ pub mod api_server;
 pub mod authority;
 pub mod build_info;
 pub mod definition;
+pub mod deletion_policy;
 pub mod events;
 pub mod inventory_cache;
 pub mod metrics;

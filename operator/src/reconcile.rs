@@ -36,6 +36,7 @@ use crate::api_server::{RequestError, WRITE_TIMEOUT, apply_status, untyped, with
 use crate::certificates;
 use crate::collect::{api, collect, scrape_all, spares};
 use crate::connection;
+use crate::deletion_policy::DeletionPolicy;
 use crate::error::Error;
 use crate::events::{EventRecorder, EventTarget};
 use crate::execute::{Writer, execute};
@@ -106,6 +107,8 @@ pub struct Context {
     pub network_policies: NetworkPolicies,
     /// The watched nodes.
     pub nodes: WatchedNodes,
+    /// What is known about the policy for `spec.deletionProtection`.
+    pub deletion_policy: DeletionPolicy,
     /// The open requests to the voters.
     pub lost_servers: LostServers,
     /// The running reconciles, for `/livez`.
@@ -124,6 +127,11 @@ impl Context {
     fn memory(&self, key: &Key) -> Memory {
         let memories = self.memories.lock().expect("the mutex is not poisoned");
         memories.get(key).cloned().unwrap_or_default()
+    }
+
+    async fn is_protected(&self, cluster: &ZabCluster) -> Option<bool> {
+        let is_set = cluster.spec.deletion_protection;
+        Box::pin(self.deletion_policy.is_enforced(&self.client, cluster, is_set)).await
     }
 }
 
@@ -173,6 +181,7 @@ impl Observation {
             inventory = Inventory { nodes, ..again };
         }
         inventory.spares = Box::pin(spares::read(&context.client, &desired, &inventory)).await;
+        inventory.is_protected = context.is_protected(&cluster).await;
         Ok(ControlFlow::Continue(Self { cluster, inventory, at }))
     }
 
@@ -207,6 +216,7 @@ async fn reconcile_from_cache(
     // Nodes change too often to drop all cached inventories each time. This makes no request.
     let desired = Box::new(Desired::read(cluster, &context.settings));
     inventory.nodes = Box::pin(context.nodes.read(&context.client, &desired, &inventory)).await;
+    inventory.is_protected = context.is_protected(cluster).await;
     let observation = Observation { cluster: cluster.clone(), inventory, at };
     let memory = context.memory(key);
     let plan = observation.plan(context, &memory);
@@ -335,7 +345,8 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
             (wake, is_steady) = (wake.min(POOL_REQUEUE), false);
         }
     }
-    if is_steady {
+    // No watch reports the changes of a restore's source.
+    if is_steady && inventory.restore.is_none() {
         let version = cluster.resource_version().unwrap_or_default();
         context.cache.insert(&key, generation, version, inventory);
     }

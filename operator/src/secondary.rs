@@ -10,6 +10,7 @@ use kube::Client;
 use kube::runtime::controller::Action;
 use planner::crd::ZabCluster;
 
+use crate::deletion_policy::DeletionPolicy;
 use crate::events::EventRecorder;
 use crate::inventory_cache::Key;
 use crate::lease::Guard;
@@ -22,6 +23,7 @@ pub struct Context<M> {
     pub(crate) operator: String,
     pub(crate) guard: Guard,
     pub(crate) recorder: EventRecorder,
+    pub(crate) deletion_policy: DeletionPolicy,
     limiter: ReconcileLimiter,
     memories: Mutex<HashMap<Key, M>>,
 }
@@ -29,8 +31,8 @@ pub struct Context<M> {
 impl<M: Default> Context<M> {
     /// Creates the context of the operator with the name `operator` in `status.operator`.
     pub fn new(operator: String, guard: Guard, recorder: EventRecorder) -> Self {
-        let limiter = ReconcileLimiter::default();
-        Self { operator, guard, recorder, limiter, memories: Mutex::default() }
+        let (deletion_policy, limiter) = Default::default();
+        Self { operator, guard, recorder, deletion_policy, limiter, memories: Mutex::default() }
     }
 
     pub(crate) fn client(&self) -> &Client {

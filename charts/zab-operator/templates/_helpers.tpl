@@ -123,6 +123,17 @@ no
 {{- end -}}
 {{- end -}}
 
+{{/*
+Prints "yes" if this release installs the admission policies that refuse deletions.
+A user who has switched the warnings off may lack the permission to create admission policies.
+*/}}
+{{- define "zab-operator.protects" -}}
+{{- $value := (.Values.crds).protect -}}
+{{- if and (kindIs "bool" $value | ternary $value .Values.admissionWarnings) (eq (include "zab-operator.definition" .) "yes") -}}
+yes
+{{- end -}}
+{{- end -}}
+
 {{/* Not empty if the operator may patch pods/status. A namespace admin lacks that permission, and so cannot grant it. */}}
 {{- define "zab-operator.podStatus" -}}
 {{- $value := (.Values.rbac).podStatus -}}

@@ -605,6 +605,69 @@ spec:
                     required:
                     - store
                     type: object
+                  fromVolume:
+                    description: |-
+                      Copies the files of a standalone Apache ZooKeeper or zab-server, once that has stopped. No
+                      server starts before the copy has succeeded.
+                    properties:
+                      acceptEnsembleMember:
+                        description: |-
+                          If true, the source may be one member of a larger ensemble. Its files can lack writes that
+                          the ensemble has acknowledged, so prefer `fromZooKeeper`.
+                        type: boolean
+                      claimName:
+                        description: Name of the PVC that has the source's `dataDir`.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      ignoreDigest:
+                        description: |-
+                          If true, the copy succeeds although the tree's digest differs from the one that the source
+                          recorded.
+                        type: boolean
+                      logClaimName:
+                        description: Name of the PVC that has the source's `dataLogDir`, if that is another one.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      logPath:
+                        description: |-
+                          Path of `dataLogDir` relative to the root of its volume. Required if the volume has several
+                          directories with transaction logs.
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(\.|\.?[^/.][^/]*)(/(\.|\.?[^/.][^/]*))*/?$
+                        type: string
+                      path:
+                        description: |-
+                          Path of `dataDir` relative to the root of its volume, such as `data` or `.`. Required if the
+                          volume has several directories with snapshots.
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(\.|\.?[^/.][^/]*)(/(\.|\.?[^/.][^/]*))*/?$
+                        type: string
+                      runAsUser:
+                        description: |-
+                          User id with which the files are read. Defaults to the `runAsUser` of the source's
+                          StatefulSet unless that is root, and otherwise to the user of the new servers.
+                        format: int64
+                        maximum: 2147483647.0
+                        minimum: 0.0
+                        type: integer
+                      statefulSet:
+                        description: |-
+                          Name of the source's StatefulSet. The copy begins when it has no replicas or is gone, and no
+                          pod uses the PVCs.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - claimName
+                    - statefulSet
+                    type: object
                   fromZooKeeper:
                     description: |-
                       Follows a running Apache ZooKeeper ensemble or `ZabCluster`, the source, as a standby. The
@@ -760,6 +823,8 @@ spec:
                 x-kubernetes-validations:
                 - message: set only one of fromBackup and fromZooKeeper
                   rule: "!has(self.fromBackup) || !has(self.fromZooKeeper)"
+                - message: set only one of fromVolume, fromBackup and fromZooKeeper
+                  rule: "!has(self.fromVolume) || !has(self.fromBackup) && !has(self.fromZooKeeper)"
               commonMetadata:
                 description: |-
                   Labels and annotations for every object that the operator creates for this ensemble. Pods
@@ -802,6 +867,11 @@ spec:
                     'clientPort', 'clientPortAddress', 'dynamicConfigFile', 'standaloneEnabled',
                     'reconfigEnabled', 'peerType', 'myid', 'serverName', 'quorumListenOnAllIPs']) &&
                     !k.matches('^(zookeeper[.])?(server|group|weight|db|metricsProvider)[.].*'))
+              deletionProtection:
+                description: |-
+                  If true, the API server refuses to delete this ZabCluster, unless its namespace is being
+                  deleted. The DeletionProtected condition says whether the policy for that is installed.
+                type: boolean
               disruption:
                 default:
                   budget: Managed
@@ -3336,6 +3406,11 @@ spec:
                 x-kubernetes-validations:
                 - message: cluster is immutable; create a new ZabUser for the other ZabCluster
                   rule: self == oldSelf
+              deletionProtection:
+                description: |-
+                  If true, the API server refuses to delete this ZabUser, unless its namespace is being
+                  deleted. The DeletionProtected condition says whether the policy for that is installed.
+                type: boolean
               passwordSecret:
                 description: |-
                   Secret with the password. If unset, the operator generates one. Changing the password in

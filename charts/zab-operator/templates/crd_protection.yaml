@@ -1,8 +1,5 @@
 {{- include "zab-operator.upgradeValues" . }}
-{{- /* A user who has switched the warnings off may lack the permission to create admission policies. */}}
-{{- $protect := (.Values.crds).protect }}
-{{- $protect = kindIs "bool" $protect | ternary $protect .Values.admissionWarnings }}
-{{- if and $protect (eq (include "zab-operator.definition" .) "yes") }}
+{{- if include "zab-operator.protects" . }}
 {{- $name := printf "%s.keep-crds" (include "zab-operator.globalName" . | replace ":" ".") }}
 {{- $copies := list (dict "name" $name "labels" (include "zab-operator.labels" . | fromYaml)) }}
 {{- /*

@@ -43,6 +43,7 @@ mod quorum_tls;
 mod acl_schemes;
 mod quorum_sasl;
 mod reconfig;
+mod restore_files;
 mod running_zookeeper;
 mod sequence_end;
 mod session_passwords;

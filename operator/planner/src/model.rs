@@ -15,6 +15,7 @@ pub mod standby_json;
 pub mod timers;
 pub mod tls;
 
+pub mod restore_source;
 pub mod revision;
 pub mod site_layout;
 pub mod standby_request;

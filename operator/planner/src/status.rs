@@ -4,6 +4,7 @@ pub mod stalls;
 
 pub mod conditions;
 
+pub(crate) mod deletion_protection;
 mod from_backup;
 mod rollout;
 mod site_status;
@@ -103,6 +104,7 @@ pub fn status(
     }
     let mut findings = conditions::findings(inventory, plan, outcome, &status);
     from_backup::show_progress(report, &mut findings);
+    findings.extend(inventory.is_protected.map(deletion_protection::finding));
     status.waits = waits(report, outcome, &findings, &recorded.waits, now);
     status.conditions = merge(&recorded.conditions, findings, desired.generation, now);
     status

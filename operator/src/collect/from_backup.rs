@@ -1,4 +1,4 @@
-//! Reads the Job that restores a backup, and its pods.
+//! Reads the Job that restores a backup or a volume, and its pods.
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
@@ -6,12 +6,15 @@ use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use planner::model::desired::Desired;
+use planner::model::restore_source::RestoreSource;
 use planner::names;
 use planner::objects::backup_pods::{BACKUP_LABEL, CONTAINER, archiver_on_claim};
 use planner::observed::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
+use planner::observed::inventory::from_volume::SourceServer;
 use planner::observed::inventory::{Observed, parse};
 use serde_json::json;
 
+use super::from_volume;
 use crate::api_server::{RequestError, with_timeout};
 
 /// Reads the Job first and its pods second, so that a completed Job never has older pod states.
@@ -44,13 +47,18 @@ pub(super) async fn read(client: &Client, desired: &Desired) -> Observed<Restore
         Some(_) => None,
     };
     let archiver = archiver(client, desired).await?;
-    Ok(RestoreJob { job: job.map(|job| json!(job)), pods, start_error, archiver })
+    // The source is read last, so that a success is always checked against a later state of it.
+    let source = match &desired.restore {
+        Some(RestoreSource::Volume(volume)) => from_volume::read(client, namespace, volume).await?,
+        Some(RestoreSource::Backup(_)) | None => SourceServer::default(),
+    };
+    Ok(RestoreJob { job: job.map(|job| json!(job)), pods, start_error, archiver, source })
 }
 
 /// Returns the ensemble whose archiver keeps the store's volume on its node.
 async fn archiver(client: &Client, desired: &Desired) -> Result<Option<String>, RequestError> {
-    let volume = desired.from_backup.as_ref().and_then(|source| source.store.volume.as_ref());
-    let Some(volume) = volume else { return Ok(None) };
+    let Some(RestoreSource::Backup(source)) = &desired.restore else { return Ok(None) };
+    let Some(volume) = &source.store.volume else { return Ok(None) };
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &desired.namespace);
     let Some(claim) = with_timeout(claims.get_opt(&volume.claim_name)).await? else {
         return Ok(None);

@@ -72,6 +72,11 @@ impl Context {
         self.update(key, |memory| memory.changes += 1);
     }
 
+    async fn is_protected(&self, user: &ZabUser) -> Option<bool> {
+        let is_set = user.spec.deletion_protection;
+        Box::pin(self.deletion_policy.is_enforced(self.client(), user, is_set)).await
+    }
+
     fn retry(&self, key: &Key, delay_max: Duration) -> Duration {
         self.update(key, |memory| {
             memory.settled = None;
@@ -126,7 +131,10 @@ async fn reconcile_key(
     let resources = observe::resources(client, key).await?;
     let may_revoke = resources.is_some();
     let users = observe::users(client, key, resources.unwrap_or_default()).await?;
-    let (inputs, now) = (inputs(&cluster, memory.changes, &users), Timestamp::now());
+    let (mut inputs, now) = (inputs(&cluster, memory.changes, &users), Timestamp::now());
+    if let Some(user) = users.iter().find(|it| it.resource.spec.deletion_protection == Some(true)) {
+        inputs = names::hash32(&(inputs, context.is_protected(&user.resource).await));
+    }
     let is_current = |settled: &Settled| {
         settled.inputs == inputs && settled.until_s.is_none_or(|it| now.as_second() < it)
     };
@@ -471,7 +479,8 @@ async fn report(
     problem: Option<&Problem>,
 ) -> bool {
     let before = status::recorded(user);
-    let after = status::status(user, credentials, problem, Timestamp::now());
+    let is_protected = context.is_protected(user).await;
+    let after = status::status(user, credentials, problem, is_protected, Timestamp::now());
     if before == after {
         return true;
     }

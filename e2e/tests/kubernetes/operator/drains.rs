@@ -158,7 +158,7 @@ fn add_node(kubectl: &Kubectl, node: &str, volumes: u8) -> Result<()> {
     kubectl.run(&["label", "--overwrite", "node", node, &format!("{LABEL}=yes")]).map(drop)
 }
 
-fn allow_reading_nodes(fixture: &OperatorFixture<'_>, is_allowed: bool) -> Result<()> {
+pub(crate) fn allow_reading_nodes(fixture: &OperatorFixture<'_>, is_allowed: bool) -> Result<()> {
     let chart = e2e::repository().join("charts/zab-operator").display().to_string();
     let value = format!("--set=rbac.nodes={is_allowed}");
     let upgrade = ["upgrade", "operator", &chart, "--reuse-values", &value];

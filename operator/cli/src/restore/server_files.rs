@@ -47,7 +47,8 @@ pub(super) fn load(options: &Options, console: &Console) -> Result<(ServerState,
     let state = restore::read_server(&volumes(options), member).map_err(convert)?;
     if let Some(mismatch) = &state.digest_mismatch {
         let (zxid, location) = (format::id(mismatch.zxid.0), &mismatch.location);
-        let problem = format!("at zxid {zxid}, the tree's digest differs from the one in {location}");
+        let problem =
+            format!("at zxid {zxid}, the tree's digest differs from the one in {location}");
         if !options.ignore_digest {
             return Err(Code::Unusable.error(format!(
                 "{problem}. The result could differ from the data that the server had. To accept \

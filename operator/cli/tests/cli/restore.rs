@@ -5,4 +5,5 @@ mod generated;
 
 mod damage;
 mod directory;
+mod server_files;
 mod subtree;

@@ -1,9 +1,9 @@
-//! `status.restore`: the progress and the result of `spec.bootstrap.fromBackup`.
+//! `status.restore`: the progress and the result of a restore.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The restore that `spec.bootstrap.fromBackup` asks for.
+/// The restore that `spec.bootstrap.fromBackup` or `spec.bootstrap.fromVolume` asks for.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreStatus {
@@ -12,7 +12,7 @@ pub struct RestoreStatus {
     /// What the restore is doing, why it failed, or what it restored.
     #[serde(default)]
     pub message: String,
-    /// URL of the store.
+    /// URL of the store, or `pvc://` and the name of the source's PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<String>,
     /// The requested time, zxid or backup, or `latest`.

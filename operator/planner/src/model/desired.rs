@@ -8,15 +8,15 @@ use kube_core::ResourceExt;
 
 use crate::crd::ZabCluster;
 use crate::crd::spec::{
-    Auth, CommonMetadata, DataVolume, Disruption, FromBackup, HostNames, Image,
-    LeaderTransferRequest, Mode, Recovery, Rollout, Services, Storage, Tls, ZabClusterSpec, Zone,
-    ZoneFailurePolicy, ZoneState,
+    Auth, CommonMetadata, DataVolume, Disruption, HostNames, Image, LeaderTransferRequest, Mode,
+    Recovery, Rollout, Services, Storage, Tls, ZabClusterSpec, Zone, ZoneFailurePolicy, ZoneState,
 };
 use crate::crd::status::{ImageDefaults, StorageStatus};
 use crate::error::SpecError;
 use crate::model::address;
 use crate::model::ensemble::{Ensemble, Placement, ZoneVoters};
 use crate::model::quorum::{spread, zone_max};
+use crate::model::restore_source::RestoreSource;
 use crate::model::revision::{KEEPER_EXTENSIONS, ServerSettings};
 use crate::model::site_layout::{IDS_PER_SITE, Sites};
 use crate::model::standby_json::SourceSecrets;
@@ -113,8 +113,8 @@ pub struct Desired {
     pub rollout: Rollout,
     /// The disaster recovery request.
     pub recovery: Recovery,
-    /// `spec.bootstrap.fromBackup`.
-    pub from_backup: Option<FromBackup>,
+    /// `spec.bootstrap.fromBackup` or `spec.bootstrap.fromVolume`.
+    pub restore: Option<RestoreSource>,
     /// `spec.bootstrap.fromZooKeeper`, if it is set and valid.
     pub standby: Option<StandbyRequest>,
     /// Whether the ensemble is running, paused or stopped.
@@ -193,8 +193,7 @@ impl Desired {
             disruption: spec.disruption.clone(),
             rollout: spec.rollout.clone(),
             recovery: spec.recovery.clone(),
-            from_backup: (spec.bootstrap.as_ref())
-                .and_then(|it| Some(it.from_backup.as_ref()?.with_defaults(spec.backup.as_ref()))),
+            restore: RestoreSource::read(spec),
             standby: standby.unwrap_or_default(),
             mode: spec.maintenance.mode(),
             fenced: Some(spec.maintenance.fenced.clone()).filter(|pod| !pod.is_empty()),

@@ -76,6 +76,8 @@ string_enum! {
         SpecWarning,
         /// Whether a silent leader is replaced only after `syncLimit`.
         FastFailoverOff,
+        /// Whether the API server enforces `spec.deletionProtection`.
+        DeletionProtected,
     }
 }
 
@@ -234,6 +236,10 @@ reasons! {
     Plaintext: [], STATE;
     /// The pods could not be listed.
     PodsUnknown: [], After(RETRIES, CHECK_API_SERVER);
+    /// The admission policy for `spec.deletionProtection` is in effect.
+    PolicyInstalled: [], STATE;
+    /// The admission policy for `spec.deletionProtection` is not installed.
+    PolicyMissing: [], STATE;
     /// Observers still exist although their pool was deleted.
     PoolMissing: [], NeedsAdministrator;
     /// A standby is taking over from its source.
@@ -268,11 +274,11 @@ reasons! {
     Resizing: [], After(START, "check the events of the PVCs");
     /// Existing objects, or the removal of its source, keep a restore from running.
     RestoreBlocked: [], NeedsAdministrator;
-    /// The last attempt to restore a backup failed.
+    /// The last attempt to restore a backup or a volume failed.
     RestoreFailed: [], After(RETRIES,
-        "correct spec.bootstrap.fromBackup, its Secrets or the store; the Job retries by itself, \
-         and deleting it retries at once");
-    /// A backup is being restored.
+        "correct spec.bootstrap or what it names; the Job retries by itself, and \
+         deleting it retries at once");
+    /// A backup or a volume is being restored.
     RestoreRunning: [], After(START,
         "check the events and the log of the restore Job's pod, and its PVCs");
     /// A server on restored data is about to start with a new ensemble id.
@@ -365,6 +371,8 @@ reasons! {
     WaitingForSite: [Unfinished], AfterRestart(START,
         "check the status in the other sites, their Secrets, and the network between the sites; \
          if a site is permanently gone, set its state to Lost");
+    /// A restore waits until the server whose volume it copies has stopped.
+    WaitingForSource: [], Requested;
     /// A planned change waits for a maintenance window.
     WaitingForWindow: [Steady, Background], Requested;
     /// A zone has too many voters.

@@ -8,6 +8,7 @@ use kube_core::ResourceExt;
 use serde_json::{Value, json};
 
 use crate::crd::spec::{BackupStore, Variable};
+use crate::model::restore_source::RestoreSource;
 use crate::model::revision::Revision;
 use crate::names::{self, CA_KEY};
 
@@ -82,7 +83,7 @@ impl StoreAccess {
         self.env.extend(value.map(|value| variable(name, value)));
     }
 
-    fn add_volume(&mut self, name: &str, mut source: Value, access: Access) {
+    pub(crate) fn add_volume(&mut self, name: &str, mut source: Value, access: Access) {
         source["name"] = json!(name);
         self.volumes.push(source);
         let is_read_only = access == Access::ReadOnly;
@@ -221,6 +222,14 @@ pub fn location(store: &BackupStore) -> String {
     }
 }
 
+/// Returns the URL of the source of a restore, for an administrator.
+pub fn source_location(source: &RestoreSource) -> String {
+    match source {
+        RestoreSource::Backup(backup) => location(&backup.store),
+        RestoreSource::Volume(volume) => format!("pvc://{}", volume.claim_name),
+    }
+}
+
 /// Returns what a container needs to reach `store`. Credentials are mounted, so that the command
 /// can read changed ones without a restart. The settings are variables, so that they also apply to
 /// a command that `kubectl exec` starts.
@@ -271,8 +280,25 @@ pub fn pod_template(
     command: &[&str],
     options: &[String],
 ) -> Value {
+    let mut pod = command_template(revision, store_access(store, access), command, options);
+    if let Some(identity) = &store.workload_identity {
+        pod["spec"]["serviceAccountName"] = json!(identity.service_account_name);
+        if store.azure.is_some() {
+            // Azure's webhook changes only pods with this label.
+            pod["metadata"]["labels"]["azure.workload.identity/use"] = json!("true");
+        }
+    }
+    pod
+}
+
+/// Like [`pod_template`], for a command that needs only these variables and volumes.
+pub(crate) fn command_template(
+    revision: &Revision,
+    StoreAccess { env, volumes, mounts }: StoreAccess,
+    command: &[&str],
+    options: &[String],
+) -> Value {
     let servers = &revision.pods["spec"];
-    let StoreAccess { env, volumes, mounts } = store_access(store, access);
     let arguments = (command.iter().map(|word| (*word).to_owned()))
         .chain(options.iter().map(|option| escaped(option)));
     let server = &servers["containers"][0];
@@ -305,18 +331,9 @@ pub fn pod_template(
     for field in INHERITED_SECURITY_FIELDS.into_iter().filter(|field| !security[field].is_null()) {
         spec["containers"][0]["securityContext"][field] = security[field].clone();
     }
-    let mut labels = json!({});
     // The servers' account may have the image pull Secrets.
-    let account = match &store.workload_identity {
-        Some(identity) => Some(identity.service_account_name.as_str()),
-        None => servers["serviceAccountName"].as_str(),
-    };
-    if let Some(account) = account {
+    if let Some(account) = servers["serviceAccountName"].as_str() {
         spec["serviceAccountName"] = json!(account);
     }
-    if store.azure.is_some() && store.workload_identity.is_some() {
-        // Azure's webhook changes only pods with this label.
-        labels["azure.workload.identity/use"] = json!("true");
-    }
-    json!({ "metadata": { "labels": labels }, "spec": spec })
+    json!({ "metadata": { "labels": {} }, "spec": spec })
 }

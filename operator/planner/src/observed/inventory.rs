@@ -6,6 +6,8 @@
 
 mod stored;
 
+pub mod from_volume;
+
 pub mod from_backup;
 pub mod parse;
 pub mod volume_probe;
@@ -89,6 +91,8 @@ pub struct Inventory {
     /// Whether the connection Secret has full host names. It is read only while the status does not
     /// say so.
     pub has_full_names: Observed<bool>,
+    /// Whether the API server enforces `spec.deletionProtection`. It is read only if that is set.
+    pub is_protected: Option<bool>,
 }
 
 /// The evidence that a server could run on new volumes. It is read only before a replacement.
@@ -221,6 +225,7 @@ impl Inventory {
             spares: self.spares.clone(),
             config_maps: Vec::new(),
             has_full_names: Ok(false),
+            is_protected: None,
         }
     }
 

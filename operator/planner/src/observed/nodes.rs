@@ -46,6 +46,8 @@ pub struct Nodes {
     pub zones: BTreeMap<String, String>,
     /// The zones of the nodes that the pods may use, those with the most nodes first.
     pub usable_zones: Vec<String>,
+    /// The zones that can use the volumes of `spec.bootstrap.fromVolume`, or none if unknown.
+    pub source_zones: BTreeSet<String>,
     /// The nodes that are gone or drained, by the UID of a PVC whose volume is on them.
     pub lost: BTreeMap<String, LostNode>,
     /// The UIDs of the PVCs that are bound to the cordoned node on which their voter runs.

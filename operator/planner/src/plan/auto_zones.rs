@@ -28,10 +28,11 @@ const NAME_CHARS_MAX: usize = 11;
 
 /// Returns the zones of the voters' nodes, and the zones that the pods may use.
 pub fn observe(desired: &Desired, inventory: &Inventory, all: &BTreeMap<String, Node>) -> Nodes {
-    if desired.has_zones() || desired.problem.is_some() || pods::problem(desired).is_some() {
-        return Nodes::default();
-    }
     let key = &desired.servers.placement.topology_key;
+    let source_zones = source_zones(inventory, all, key);
+    if desired.has_zones() || desired.problem.is_some() || pods::problem(desired).is_some() {
+        return Nodes { source_zones, ..Nodes::default() };
+    }
     let is_zone =
         |value: &&str| !value.is_empty() && (!is_fault_domain(value) || key != ZONE_LABEL);
     let zone_of = |node: &Node| node.label(key).filter(is_zone).map(str::to_owned);
@@ -43,10 +44,27 @@ pub fn observe(desired: &Desired, inventory: &Inventory, all: &BTreeMap<String, 
         *sizes.entry(zone).or_default() += usize::from(node.is_available_to(&pod));
     }
     let mut usable_zones = Vec::from_iter(sizes.keys().cloned());
-    usable_zones.sort_by_key(|zone| Reverse(sizes[zone]));
+    // The first voter gets its data in a zone of the source's volumes.
+    usable_zones.sort_by_key(|zone| Reverse((source_zones.contains(zone), sizes[zone])));
     let used = inventory.group.pods.iter().flatten().filter_map(|(_, pod)| pod.node.as_ref());
     let zones = used.filter_map(|name| Some((name.clone(), zone_of(all.get(name)?)?))).collect();
-    Nodes { zones, usable_zones, ..Nodes::default() }
+    Nodes { zones, usable_zones, source_zones, ..Nodes::default() }
+}
+
+/// Returns the zones of the nodes that can mount the volumes of `spec.bootstrap.fromVolume`.
+fn source_zones(
+    inventory: &Inventory,
+    all: &BTreeMap<String, Node>,
+    key: &str,
+) -> BTreeSet<String> {
+    let restore = inventory.restore.iter().flatten();
+    let affinities = Vec::from_iter(restore.flat_map(|it| &it.source.affinities));
+    if affinities.is_empty() {
+        return BTreeSet::new();
+    }
+    let nodes =
+        all.iter().filter(|(name, node)| affinities.iter().all(|it| node.matches(name, it)));
+    nodes.filter_map(|(_, node)| node.label(key).map(str::to_owned)).collect()
 }
 
 /// Returns a wait if the bootstrap needs the nodes, and a later attempt may read them.

@@ -23,6 +23,8 @@
 //! over the PVCs of an earlier one.
 
 pub mod existing_volumes;
+mod from_volume;
+
 mod from_backup_objects;
 
 pub mod rebuild_members;
@@ -244,7 +246,7 @@ fn must_restart_bootstrap(
         && (existing_volumes::storage_spec_changed(desired, bootstrap, inventory)
             || members_spec_changed(desired, &bootstrap.ensemble)
             || table.is_some_and(|table| site::has_other_addresses(desired, table, is_waiting))
-            || desired.from_backup.is_some()
+            || desired.restore.is_some()
             || desired.standby.is_some())
 }
 
@@ -266,11 +268,11 @@ fn restart_bootstrap(
         "Restarting the bootstrap: the ensemble has not formed yet, and either its members or \
          storage changed in the spec or PVCs that may hold data have appeared.",
     );
-    if desired.from_backup.is_some() {
-        message =
-            "Restarting the bootstrap: the ensemble has not formed yet, and the spec now has \
-             spec.bootstrap.fromBackup."
-                .to_owned();
+    if let Some(source) = &desired.restore {
+        message = format!(
+            "Restarting the bootstrap: the ensemble has not formed yet, and the spec now has {}.",
+            source.field()
+        );
     }
     let sets = delete_sets(desired, inventory);
     let pods: Vec<&str> =

@@ -3,29 +3,34 @@
 use super::conditions::finding::Finding;
 use crate::crd::from_backup::{RestorePhase, RestoreStatus};
 use crate::model::reasons::{ConditionStatus, ConditionType, Reason};
-use crate::objects::backup_pods::location;
+use crate::objects::backup_pods::source_location;
 use crate::observed::inventory::Inventory;
 use crate::plan::Report;
 use crate::plan::bootstrap::from_backup;
 
+/// The reasons of the phase `Running`. An operator that does not know the source sees that phase,
+/// and starts no empty ensemble.
+const RUNNING: [Reason; 2] = [Reason::RestoreRunning, Reason::WaitingForSource];
+
 /// Returns `status.restore`. A success stays in the status when the restored volume is replaced.
 pub(super) fn status(report: &Report, inventory: &Inventory) -> Option<RestoreStatus> {
-    let (recorded, source) = (&inventory.recorded.restore, &report.desired.from_backup);
+    let (recorded, source) = (&inventory.recorded.restore, &report.desired.restore);
     if let Some(record) = from_backup::record(&report.desired, inventory) {
         return Some(record.status());
     }
     let has_succeeded = recorded.as_ref().is_some_and(|it| it.phase == RestorePhase::Succeeded);
     if report.formed && !has_succeeded && inventory.group.volumes.is_ok() {
-        let message = "The ensemble already has data, so spec.bootstrap.fromBackup is ignored. To \
-             restore, create a ZabCluster with another name, or delete this one and its PVCs first."
-            .to_owned();
-        let skipped = RestoreStatus { phase: RestorePhase::Skipped, message, ..Default::default() };
-        return source.as_ref().map(|_| skipped);
+        let message = format!(
+            "The ensemble already has data, so {} is ignored. To restore, create a ZabCluster with \
+             another name, or delete this one and its PVCs first.",
+            source.as_ref()?.field()
+        );
+        return Some(RestoreStatus { phase: RestorePhase::Skipped, message, ..Default::default() });
     }
-    let reasons = [Reason::RestoreRunning, Reason::RestoreFailed, Reason::RestoreBlocked];
+    let reasons = [RUNNING, [Reason::RestoreFailed, Reason::RestoreBlocked]].concat();
     let Some(wait) = report.wait(&reasons) else { return recorded.clone() };
     let phase = match wait.reason {
-        Reason::RestoreRunning => RestorePhase::Running,
+        reason if RUNNING.contains(&reason) => RestorePhase::Running,
         // A restore that has not begun does not keep the ensemble from starting in another way.
         Reason::RestoreBlocked if recorded.is_none() => return None,
         _ => RestorePhase::Failed,
@@ -33,15 +38,15 @@ pub(super) fn status(report: &Report, inventory: &Inventory) -> Option<RestoreSt
     Some(RestoreStatus {
         phase,
         message: wait.message.clone(),
-        store: source.as_ref().map(|source| location(&source.store)),
-        target: source.as_ref().map(|source| source.target_option().1.to_owned()),
+        store: source.as_ref().map(source_location),
+        target: source.as_ref().map(|source| source.target().to_owned()),
         ..RestoreStatus::default()
     })
 }
 
 /// Corrects the conditions of an ensemble that has no members only because its restore still runs.
 pub(super) fn show_progress(report: &Report, findings: &mut [Finding]) {
-    let Some(wait) = report.wait(&[Reason::RestoreRunning]) else { return };
+    let Some(wait) = report.wait(&RUNNING) else { return };
     for finding in findings.iter_mut().filter(|finding| finding.reason == wait.reason) {
         match finding.type_ {
             ConditionType::Progressing => finding.status = ConditionStatus::True,

@@ -9,8 +9,10 @@ use crate::crd::status::Binding;
 use crate::crd::{ZabUser, ZabUserStatus};
 use crate::events::{Event, EventType};
 use crate::model::connection;
+use crate::model::reasons::ConditionType;
+use crate::status::{deletion_protection, merge};
 
-/// The only condition type of a user.
+/// The condition type that every user has.
 const READY: &str = "Ready";
 
 /// The credentials that a reconcile has confirmed. Times are in seconds since the Unix epoch.
@@ -27,7 +29,9 @@ pub struct Credentials {
 /// Returns the status of `user` without the conditions that other controllers have added.
 pub fn recorded(user: &ZabUser) -> ZabUserStatus {
     let mut status = user.status.clone().unwrap_or_default();
-    status.conditions.retain(|condition| condition.type_ == READY);
+    status
+        .conditions
+        .retain(|it| it.type_ == READY || it.type_ == ConditionType::DeletionProtected.as_str());
     status
 }
 
@@ -36,15 +40,17 @@ pub fn recorded(user: &ZabUser) -> ZabUserStatus {
 pub fn is_up_to_date(user: &ZabUser, now: Timestamp) -> bool {
     let status = recorded(user);
     status.observed_generation == user.metadata.generation
-        && status.conditions.iter().any(|ready| ready.status == "True")
+        && status.conditions.iter().any(|it| it.type_ == READY && it.status == "True")
         && status.previous_password_expiry_time.is_none_or(|expiry| expiry.0 > now)
 }
 
 /// Returns the status after a reconcile. Without `credentials`, the recorded ones are kept.
+/// `is_protected` says whether the API server enforces `spec.deletionProtection`, if that is set.
 pub fn status(
     user: &ZabUser,
     credentials: Option<Credentials>,
     problem: Option<&Problem>,
+    is_protected: Option<bool>,
     now: Timestamp,
 ) -> ZabUserStatus {
     let Account { username, chroot, .. } = Account::read(user);
@@ -58,7 +64,10 @@ pub fn status(
             ("True", UserReason::Provisioned, message)
         }
     };
-    let unchanged = status.conditions.iter().find(|old| old.status == value);
+    let protection = Vec::from_iter(is_protected.map(deletion_protection::finding));
+    let generation = user.metadata.generation.unwrap_or_default();
+    let protection = merge(&status.conditions, protection, generation, now);
+    let unchanged = status.conditions.iter().find(|old| old.type_ == READY && old.status == value);
     status.conditions = vec![Condition {
         type_: READY.to_owned(),
         status: value.to_owned(),
@@ -67,6 +76,7 @@ pub fn status(
         last_transition_time: unchanged.map_or(Time(now), |old| old.last_transition_time.clone()),
         observed_generation: user.metadata.generation,
     }];
+    status.conditions.extend(protection);
     if let Some(credentials) = credentials {
         let time = |time_s| Timestamp::from_second(time_s).ok().map(Time);
         status.binding = Some(Binding { name: secret });
@@ -84,7 +94,8 @@ pub fn status(
 /// Returns the events for a change of a user's status.
 pub fn events(before: &ZabUserStatus, after: &ZabUserStatus) -> Vec<Event<String>> {
     let mut events = Vec::new();
-    let old_reason = before.conditions.first().map(|ready| &ready.reason);
+    let old_reason =
+        before.conditions.iter().find(|it| it.type_ == READY).map(|ready| &ready.reason);
     if let Some(ready) = after.conditions.first().filter(|it| Some(&it.reason) != old_reason) {
         let type_ = if ready.status == "True" { EventType::Normal } else { EventType::Warning };
         events.push(event(type_, &ready.reason, ready.message.clone()));

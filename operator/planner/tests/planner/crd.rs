@@ -127,6 +127,18 @@ fn restore_has_one_target_and_excludes_a_standby() {
 }
 
 #[test]
+fn volume_excludes_the_other_sources() {
+    let volume = json!({ "statefulSet": "zk", "claimName": "data-zk-0" });
+    accepted(json!({ "bootstrap": { "fromVolume": volume } }));
+    let backup = json!({ "store": { "volume": { "claimName": "archive" } } });
+    let standby = json!({ "servers": [{ "id": 1, "host": "zk" }] });
+    for (field, other) in [("fromBackup", backup), ("fromZooKeeper", standby)] {
+        let both = json!({ "bootstrap": { "fromVolume": volume, field: other } });
+        refused(both, "only one of fromVolume");
+    }
+}
+
+#[test]
 fn draining_zone_is_not_counted() {
     let mut zones = zones(&[None, None, None, None]);
     zones[3]["state"] = json!("Draining");

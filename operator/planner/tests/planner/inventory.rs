@@ -38,6 +38,7 @@ fn objects_without_the_ensemble_label_are_not_watched() {
         spares: Default::default(),
         config_maps: Vec::new(),
         has_full_names: Ok(false),
+        is_protected: None,
     };
     assert!(inventory(&labelled, &labelled).is_watched("x"));
     assert!(!inventory(&unlabelled, &labelled).is_watched("x"));

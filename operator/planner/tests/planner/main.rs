@@ -62,4 +62,5 @@ mod stored;
 mod tls_spec;
 mod users;
 
+mod from_volume;
 mod gate;

@@ -440,7 +440,7 @@ pub(crate) fn voters() -> impl Strategy<Value = i32> {
 
 /// Proptest replays every saved seed of this file for each property. It does so only if
 /// `PROPTEST_CASES` asks for a longer run, as the stages `histories` and `histories_long` do.
-fn settings() -> ProptestConfig {
+pub(crate) fn settings() -> ProptestConfig {
     let mut settings = ProptestConfig::with_cases(8);
     if std::env::var_os("PROPTEST_CASES").is_none() {
         settings.failure_persistence = None;

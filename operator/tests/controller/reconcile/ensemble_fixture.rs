@@ -42,6 +42,7 @@ pub(crate) fn operator(client: &Client, guard: &Guard) -> Context {
         contentions: Mutex::new(HashMap::new()),
         network_policies: Default::default(),
         nodes: Default::default(),
+        deletion_policy: Default::default(),
         lost_servers: Default::default(),
         cache: InventoryCache::default(),
         active_reconciles: ActiveReconciles::default(),

@@ -152,7 +152,8 @@ impl<'a> Search<'a> {
             format!("{} ({contents})", self.relative(parent.unwrap_or(&it.directory)))
         };
         let mut seen = Vec::from_iter(self.found.iter().map(describe));
-        let is_listed = |other: &&String| seen.iter().any(|it| it.starts_with(&format!("{other} ")));
+        let is_listed =
+            |other: &&String| seen.iter().any(|it| it.starts_with(&format!("{other} ")));
         seen.extend(Vec::from_iter(self.others.iter().filter(|it| !is_listed(it)).cloned()));
         seen.truncate(LISTED_MAX);
         match seen.is_empty() {

@@ -48,3 +48,11 @@ pub struct FromVolume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ignore_digest: Option<bool>,
 }
+
+impl FromVolume {
+    /// Returns the names of the distinct PVCs, that of `dataDir` first.
+    pub fn claims(&self) -> impl Iterator<Item = &String> {
+        let log = self.log_claim_name.iter().filter(|log| **log != self.claim_name);
+        [&self.claim_name].into_iter().chain(log)
+    }
+}

@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
 use serde_json::Value;
 
+use super::from_volume::SourceServer;
 use crate::names;
 use crate::stored::from_backup_json::RestoreResult;
 
@@ -28,6 +29,8 @@ pub struct RestoreJob {
     pub start_error: Option<String>,
     /// The ensemble whose archiver has the store's volume, if no other node can attach that volume.
     pub archiver: Option<String>,
+    /// The source of `spec.bootstrap.fromVolume`, read after the Job. It is empty for a backup.
+    pub source: SourceServer,
 }
 
 /// A pod of a restore Job.

@@ -1,8 +1,10 @@
-//! Restores a backup onto the first voter's volumes, before any server exists.
+//! Restores a backup, or the volume of a stopped server, onto the first voter's volumes, before any
+//! server exists.
 //!
 //! 1. The operator creates that voter's PVCs, with the annotation `zab.dev/restore-pending`. No
 //!    server has used such a PVC, so the operator replaces it when the spec changes.
 //! 2. It creates a Job that runs `zab restore` on them, and replaces the Job when the spec changes.
+//!    The Job exists only while the server of a volume is stopped.
 //! 3. When the command has succeeded, one patch annotates the data PVC as that of the ensemble's
 //!    only voter. This write completes the restore.
 //! 4. It deletes the Job, and waits until no pod of it can run.
@@ -14,19 +16,20 @@
 //! and an ordinary membership change adds the other voters.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::from_backup_objects::ARCHIVER_ANNOTATION;
-use super::{existing_volumes, from_backup_objects};
+use super::{existing_volumes, from_backup_objects, from_volume};
 use crate::crd::from_backup::RestorePhase;
-use crate::crd::spec::FromBackup;
 use crate::model::desired::Desired;
 use crate::model::ensemble::{Configuration, Ensemble, Member, PodSlot, pod_slots};
 use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
+use crate::model::restore_source::RestoreSource;
 use crate::names;
-use crate::objects::backup_pods::location;
+use crate::objects::backup_pods::source_location;
 use crate::objects::{self, Object};
 use crate::observed::inventory::from_backup::{Attempt, RestoreJob, RestorePod};
 use crate::observed::inventory::{Inventory, Kind, ObjectKey, Volume};
@@ -37,6 +40,9 @@ use crate::stored::from_backup_json::{RestoreRecord, RestoreResult};
 
 /// The annotation of a PVC whose volume is being provisioned for a node.
 const SELECTED_NODE_ANNOTATION: &str = "volume.kubernetes.io/selected-node";
+
+/// How often a running source is checked. No watch reports its end, after which applications wait.
+const SOURCE_POLL: Duration = Duration::from_secs(3);
 
 type Volumes = BTreeMap<String, Volume>;
 
@@ -49,7 +55,7 @@ pub fn needs_job(desired: &Desired, inventory: &Inventory) -> bool {
         || volumes.any(|(_, volume)| is_pending(volume));
     matches!(inventory.bootstrap, Ok(None))
         && !inventory.recorded.bootstrapped
-        && (desired.from_backup.is_some() || has_begun)
+        && (desired.restore.is_some() || has_begun)
 }
 
 /// Returns the record of the restore that this resource has completed.
@@ -84,7 +90,7 @@ pub fn blocks_bootstrap(
         }
     };
     let mut restore = Restore { desired, inventory, volumes, observed, builder };
-    match &desired.from_backup {
+    match &desired.restore {
         _ if is_restored => return restore.remove_job("The restore has succeeded."),
         Some(source) => restore.advance(source),
         None => restore.refuse_empty_start(),
@@ -125,8 +131,18 @@ struct Restore<'a> {
 }
 
 impl<'a> Restore<'a> {
-    fn advance(&mut self, source: &FromBackup) {
+    fn advance(&mut self, source: &RestoreSource) {
         let slots = pod_slots(&self.desired.name, &self.desired.counts);
+        let volume = match source {
+            RestoreSource::Volume(volume) => Some((volume, &self.observed.source)),
+            RestoreSource::Backup(_) => None,
+        };
+        let ensemble = (self.desired, self.inventory);
+        if let Some(problem) = volume.and_then(|it| from_volume::problem(ensemble, it, &slots)) {
+            self.delete_job();
+            let message = format!("Cannot restore from {}: {problem}.", source_location(source));
+            return self.builder.wait(Reason::RestoreFailed, message);
+        }
         let Some((first, is_moving)) = self.first_voter(source, &slots) else { return };
         let claims = from_backup_objects::claims(self.desired, first);
         if let Some(message) = self.conflict(&slots, &claims) {
@@ -142,8 +158,15 @@ impl<'a> Restore<'a> {
         }
         let Some(claim_uids) = self.provide_claims(claims, is_moving) else { return };
         let claim_uids: Vec<&str> = claim_uids.iter().map(String::as_str).collect();
-        let archiver = self.observed.archiver.as_deref();
-        let wanted = from_backup_objects::job(self.desired, source, first, &claim_uids, archiver);
+        if let Some((volume, server)) = volume {
+            if let Some(message) = from_volume::wait_message(volume, server) {
+                self.delete_job();
+                self.builder.requeue_within(SOURCE_POLL);
+                return self.builder.wait(Reason::WaitingForSource, message);
+            }
+        }
+        let wanted =
+            from_backup_objects::job(self.desired, source, first, &claim_uids, self.observed);
         let has_started = self.pods().any(|pod| !matches!(pod.attempt, Attempt::Pending(_)));
         let is_current = |job: &&Value| {
             let [live, wanted] = [*job, &wanted.value].map(|it| &it["metadata"]["annotations"]);
@@ -162,11 +185,11 @@ impl<'a> Restore<'a> {
     }
 
     /// Returns the voter that gets the data, and whether the restore must move to it from another
-    /// zone. The operator may not read nodes or volumes, so only an attempt shows whether a zone is
-    /// up and can reach the store's volume.
+    /// zone. The operator may lack the permission to read nodes and volumes, so only an attempt
+    /// proves that a zone is up and can reach the source's volume.
     fn first_voter<'s>(
         &self,
-        source: &FromBackup,
+        source: &RestoreSource,
         slots: &'s [PodSlot],
     ) -> Option<(&'s PodSlot, bool)> {
         let mut voters = Vec::from_iter(slots);
@@ -175,13 +198,14 @@ impl<'a> Restore<'a> {
             let claim = self.volumes.get(&names::volume_claim(&slot.pod));
             claim.filter(|it| is_pending(it) && !it.terminating)
         };
+        voters.retain(|slot| from_volume::reaches(self.desired, self.inventory, slot));
         let current = voters.iter().position(|slot| claim(slot).is_some()).unwrap_or(0);
         voters.rotate_left(current);
         let &current = voters.first()?;
         let is_unschedulable = claim(current).is_some_and(|claim| {
-            // Leaving a bound PVC wastes a volume. Only a store on a volume justifies that.
+            // Leaving a bound PVC wastes a volume. Only a source on a volume justifies that.
             let can_move = match claim.may_have_data {
-                true => source.store.volume.is_some(),
+                true => source.is_on_volume(),
                 false => !claim.annotations.contains_key(SELECTED_NODE_ANNOTATION),
             };
             can_move && self.pods().any(|pod| pod.voter == current.pod && lacks_node(pod))
@@ -284,7 +308,7 @@ impl<'a> Restore<'a> {
     }
 
     /// Reports the state of the current Job, or records its success.
-    fn follow(&mut self, source: &FromBackup, first: &PodSlot, job: &Value) {
+    fn follow(&mut self, source: &RestoreSource, first: &PodSlot, job: &Value) {
         let job_uid = job["metadata"]["uid"].as_str();
         let latest = self.pods().rfind(|pod| pod.job_uid.as_deref() == job_uid);
         // A second pod on the same volumes could replace the data after the first has succeeded.
@@ -304,7 +328,7 @@ impl<'a> Restore<'a> {
             (Some(Attempt::Failed(error)), _) | (None | Some(Attempt::Pending(_)), Some(error)) => {
                 let message = format!(
                     "Failed to restore from {}: {}. No server starts until Job {} succeeds.",
-                    location(&source.store),
+                    source_location(source),
                     error.trim_end_matches('.'),
                     names::restore_job(&self.desired.name),
                 );
@@ -326,7 +350,7 @@ impl<'a> Restore<'a> {
     /// later, like any other, so that a single write completes the restore.
     fn completion(
         &self,
-        source: &FromBackup,
+        source: &RestoreSource,
         first: &PodSlot,
         result: &RestoreResult,
     ) -> Option<Step> {
@@ -347,8 +371,8 @@ impl<'a> Restore<'a> {
         };
         let record = RestoreRecord {
             resource_uid: desired.uid.clone(),
-            store: location(&source.store),
-            target: source.target_option().1.to_owned(),
+            store: source_location(source),
+            target: source.target().to_owned(),
             result: result.clone(),
         };
         annotate(desired, &ensemble, annotations, inventory).find_map(|step| match step {
@@ -362,7 +386,7 @@ impl<'a> Restore<'a> {
         })
     }
 
-    /// Keeps an accidental removal of `spec.bootstrap.fromBackup` from starting an empty ensemble.
+    /// Keeps an accidental removal of the source from starting an empty ensemble.
     fn refuse_empty_start(&mut self) {
         self.delete_job();
         let pending = self.volumes.iter().filter(|(_, volume)| is_pending(volume));
@@ -372,9 +396,9 @@ impl<'a> Restore<'a> {
             some => format!(" and these PVCs: {some}"),
         };
         let message = format!(
-            "spec.bootstrap.fromBackup was removed before its restore succeeded. To continue the \
-             restore, set it again. To start without it, create this ZabCluster again after \
-             deleting it{claims}."
+            "spec.bootstrap.fromBackup or fromVolume was removed before its restore succeeded. To \
+             continue the restore, set it again. To start without it, create this ZabCluster again \
+             after deleting it{claims}."
         );
         self.builder.wait(Reason::RestoreBlocked, message);
     }
@@ -415,12 +439,15 @@ impl<'a> Restore<'a> {
 }
 
 /// Returns the sentence that says what the Job restores.
-fn progress(desired: &Desired, source: &FromBackup) -> String {
-    let target = match source.target_option() {
-        ("--backup", id) => format!("backup {id}"),
-        (_, "latest") => "the latest point".to_owned(),
-        (_, point) => format!("the data up to {point}"),
+fn progress(desired: &Desired, source: &RestoreSource) -> String {
+    let target = match source {
+        RestoreSource::Volume(_) => "the files of the stopped source".to_owned(),
+        RestoreSource::Backup(backup) => match backup.target_option() {
+            ("--backup", id) => format!("backup {id}"),
+            (_, "latest") => "the latest point".to_owned(),
+            (_, point) => format!("the data up to {point}"),
+        },
     };
     let job = names::restore_job(&desired.name);
-    format!("Job {job} is restoring {target} from {}.", location(&source.store))
+    format!("Job {job} is restoring {target} from {}.", source_location(source))
 }

@@ -1,13 +1,15 @@
-//! Builds the first voter's PVCs, and the Job that restores a backup onto them.
+//! Builds the first voter's PVCs, and the Job that restores a backup or a volume onto them.
 
 use serde_json::{Value, json};
 
-use crate::crd::spec::FromBackup;
+use super::from_volume;
 use crate::model::desired::Desired;
 use crate::model::ensemble::{PodSlot, ZoneVoters};
+use crate::model::restore_source::RestoreSource;
 use crate::names;
 use crate::objects::backup_pods::{self, Access, push};
 use crate::objects::{self, Object, pods, stateful_set};
+use crate::observed::inventory::from_backup::RestoreJob;
 use crate::observed::inventory::{Kind, ObjectKey};
 
 /// The fields of a voter's pod that concern only the server. The Job gets all other fields, so that
@@ -57,21 +59,28 @@ pub(crate) fn claims(desired: &Desired, slot: &PodSlot) -> Vec<Object> {
 
 /// Returns the Job that restores `source` onto the PVCs of `slot`, which have the UIDs
 /// `claim_uids`. Its annotation changes with everything that affects the result.
-/// `archiver` names the ensemble whose archiver the pod joins, which does not affect the result.
+/// The archiver that the pod joins does not.
 pub(crate) fn job(
     desired: &Desired,
-    source: &FromBackup,
+    source: &RestoreSource,
     slot: &PodSlot,
     claim_uids: &[&str],
-    archiver: Option<&str>,
+    observed: &RestoreJob,
 ) -> Object {
     let name = names::restore_job(&desired.name);
     // The kubelet retries with a back-off and reads the Secrets again each time, so the Job never
     // gives up.
     let mut spec = json!({ "backoffLimit": i32::MAX, "template": template(desired, source, slot) });
-    let hash = names::hash8(&(&desired.uid, &spec, claim_uids));
+    let mut hash = names::hash8(&(&desired.uid, &spec, claim_uids));
+    if let RestoreSource::Volume(volume) = source {
+        let server = &observed.source;
+        from_volume::run_as_source(&mut spec["template"]["spec"], volume, server);
+        // A copy is outdated if the source may have run since it began.
+        let version = server.set.as_ref().map(|set| &set.version);
+        hash = names::hash8(&(hash, &spec, version, &server.claim_uids));
+    }
     let mut annotations = json!({ names::APPLIED_ANNOTATION: hash });
-    if let Some(archiver) = archiver {
+    if let Some(archiver) = &observed.archiver {
         backup_pods::join_archiver(&mut spec["template"], archiver);
         annotations[ARCHIVER_ANNOTATION] = json!(archiver);
     }
@@ -104,23 +113,41 @@ fn labels(desired: &Desired) -> Value {
     labels
 }
 
-fn options(desired: &Desired, source: &FromBackup) -> Vec<String> {
-    let (option, target) = source.target_option();
-    let mut options = vec![format!("{option}={target}"), "--data-dir=/data".to_owned()];
+fn options(desired: &Desired, source: &RestoreSource) -> Vec<String> {
+    let mut options = match source {
+        RestoreSource::Backup(backup) => {
+            let (option, target) = backup.target_option();
+            vec![format!("{option}={target}")]
+        }
+        RestoreSource::Volume(volume) => from_volume::options(volume),
+    };
+    options.push("--data-dir=/data".to_owned());
     options.extend(desired.storage.log.as_ref().map(|_| "--log-dir=/log".to_owned()));
-    options.extend(source.ensemble_id.as_ref().map(|id| format!("--ensemble-id={id}")));
+    if let RestoreSource::Backup(backup) = source {
+        options.extend(backup.ensemble_id.as_ref().map(|id| format!("--ensemble-id={id}")));
+    }
     // The command still refuses a directory that a server has used.
     options.push("--replace-unused".to_owned());
     options.push("--result-file=/dev/termination-log".to_owned());
     options
 }
 
-fn template(desired: &Desired, source: &FromBackup, slot: &PodSlot) -> Value {
+fn template(desired: &Desired, source: &RestoreSource, slot: &PodSlot) -> Value {
     let revision = pods::revision(desired);
     let voter = revision.pod_template(&desired.name, &slot.zone);
-    let (store, options) = (&source.store, options(desired, source));
-    let mut pod =
-        backup_pods::pod_template(&revision, store, Access::ReadOnly, &["restore"], &options);
+    let (command, options) = (&["restore"], &options(desired, source));
+    let mut pod = match source {
+        RestoreSource::Backup(backup) => {
+            let store = &backup.store;
+            let mut pod =
+                backup_pods::pod_template(&revision, store, Access::ReadOnly, command, options);
+            backup_pods::add_variables(&mut pod, backup.env.as_deref().unwrap_or_default());
+            pod
+        }
+        RestoreSource::Volume(volume) => {
+            backup_pods::command_template(&revision, from_volume::access(volume), command, options)
+        }
+    };
     // An egress policy or a service mesh may need the user's labels and annotations.
     for part in ["labels", "annotations"] {
         let own = fields(&voter["metadata"][part]);
@@ -152,7 +179,6 @@ fn template(desired: &Desired, source: &FromBackup, slot: &PodSlot) -> Value {
         push(&mut spec["containers"][0]["volumeMounts"], mount);
     }
     backup_pods::leave_lost_nodes(&mut pod, &[]);
-    backup_pods::add_variables(&mut pod, source.env.as_deref().unwrap_or_default());
     pod
 }
 

@@ -5,6 +5,7 @@ use k8s_openapi::api::batch::v1::Job;
 use planner::backups::workloads::job_name;
 use planner::model::desired::{Desired, Settings};
 use planner::model::drift::covers;
+use planner::model::restore_source::RestoreSource;
 use planner::objects::backup_pods::{archiver_on_claim, location};
 use planner::objects::pods::revision;
 use serde_json::{Value, json};
@@ -257,7 +258,8 @@ fn restore_gets_the_variables_of_backups_unless_it_has_its_own() {
         let ensemble = Ensemble::new(json!({
             "backup": { "pods": { "env": of_backups } }, "bootstrap": { "fromBackup": source },
         }));
-        let source = Desired::read(&ensemble.cluster, &settings).from_backup.unwrap();
+        let source = Desired::read(&ensemble.cluster, &settings).restore;
+        let Some(RestoreSource::Backup(source)) = source else { panic!("{source:?}") };
         assert_eq!(json!(source.env), expected);
     }
 }

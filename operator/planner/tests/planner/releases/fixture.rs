@@ -117,6 +117,7 @@ impl Fixture {
             spares: Default::default(),
             config_maps: Vec::new(),
             has_full_names: Ok(false),
+            is_protected: None,
         }
     }
 

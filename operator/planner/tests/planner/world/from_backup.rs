@@ -38,6 +38,28 @@ impl World {
                 let bootstrap = serde_json::from_value(json!({ "fromBackup": source }));
                 self.edit(|spec| spec.bootstrap = bootstrap.expect("a valid source"));
             }
+            "from-volume" => {
+                let mut source = json!({ "statefulSet": "zk", "claimName": "disk-zk-0" });
+                let given: Value = serde_json::from_str(value.unwrap_or("{}")).expect("JSON");
+                given.as_object().expect("an object").iter().for_each(|(field, value)| {
+                    source[field] = value.clone();
+                });
+                if self.cluster.spec.bootstrap.is_none() {
+                    self.restore_command("source", Some("running"));
+                }
+                let bootstrap = serde_json::from_value(json!({ "fromVolume": source }));
+                self.edit(|spec| spec.bootstrap = bootstrap.expect("a valid source"));
+            }
+            "source" => {
+                let is_restored =
+                    |it: &Volume| it.annotations.contains_key(names::RESTORED_ANNOTATION);
+                let has_run = self.restores.set_source(value.expect("a state"));
+                if has_run && !self.volumes.values().any(is_restored) {
+                    self.restores.source_writes += 1;
+                    self.servers.acknowledged = ARCHIVED_WRITES + self.restores.source_writes;
+                }
+            }
+            "source-zone" => self.restores.source_zone = value.map(str::to_owned),
             "unset" => self.edit(|spec| spec.bootstrap = None),
             "error" => self.restores.error = value.map(str::to_owned),
             "delete-job" => drop(self.objects.remove(&job_key()).expect("the Job exists")),
@@ -157,10 +179,11 @@ impl World {
             self.violation = Some(format!("a restore ran over the data on {:?}", pod.claims));
         }
         let server = names::pod(&pod.claims[0]).expect("the PVC has a pod");
-        self.servers.data.insert(server.to_owned(), ARCHIVED_WRITES);
+        let writes = ARCHIVED_WRITES + self.restores.source_writes;
+        self.servers.data.insert(server.to_owned(), writes);
         self.servers.written.extend(pod.claims.iter().cloned());
         // An empty start, or an election without these writes, is a violation from now on.
-        self.servers.acknowledged = ARCHIVED_WRITES;
+        self.servers.acknowledged = writes;
         self.restores.count += 1;
         pod.observed.has_ended = true;
         pod.observed.attempt = Attempt::Succeeded(RestoreResult {
@@ -182,7 +205,9 @@ impl World {
             pods: self.restores.pods.iter().map(|pod| pod.observed.clone()).collect(),
             start_error: None,
             archiver: self.restores.archiver.clone(),
+            source: self.restores.source.clone(),
         };
+        inventory.nodes.source_zones.extend(self.restores.source_zone.clone());
         inventory.restore = Some(match self.failing_reads.contains(&ApiRead::Objects) {
             true => Err(ObserveError::Request("the API server did not respond".into())),
             false => Ok(observed),

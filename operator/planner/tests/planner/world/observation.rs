@@ -77,6 +77,7 @@ impl World {
             pools: Pools::default(),
             certificates: None,
             restore: None,
+            is_protected: None,
             outside: Default::default(),
             nodes: Default::default(),
             services_left: self.services_left(),

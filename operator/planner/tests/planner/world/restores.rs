@@ -1,6 +1,7 @@
 //! The state of the modelled store and restore Jobs.
 
 use planner::observed::inventory::from_backup::RestorePod;
+use planner::observed::inventory::from_volume::{SourceServer, SourceSet};
 
 /// The store, and the pods of restore Jobs.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +15,14 @@ pub(crate) struct Restores {
     /// The number of times that the command has written a data directory.
     pub(super) count: u32,
     pub(super) pods: Vec<JobPod>,
+    /// The server of `spec.bootstrap.fromVolume`.
+    pub(super) source: SourceServer,
+    /// The zone of its volume, if the operator can find that out.
+    pub(super) source_zone: Option<String>,
+    /// The generation of its StatefulSet.
+    generation: i64,
+    /// The number of writes that it has beyond those of an archive.
+    pub(super) source_writes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -27,6 +36,32 @@ pub(super) struct JobPod {
 }
 
 impl Restores {
+    /// Puts the source into `state`. Returns whether it has run.
+    pub(super) fn set_source(&mut self, state: &str) -> bool {
+        let replicas = match state {
+            "running" | "missing" => 1,
+            "risky" => 3,
+            "terminating" | "stopped" | "restarted" | "gone" => 0,
+            other => panic!("unknown state {other}"),
+        };
+        let has_run = !matches!(state, "stopped" | "gone");
+        self.generation += i64::from(has_run);
+        let set = SourceSet {
+            version: ("source".to_owned(), self.generation),
+            replicas,
+            deletes_claims: state == "risky",
+            user: Some(1001),
+            groups: vec![0, 1001],
+        };
+        self.source = SourceServer {
+            set: (state != "gone").then_some(set),
+            missing_claim: (state == "missing").then(|| "disk-zk-0".to_owned()),
+            pods: Vec::from_iter((state == "terminating").then(|| "zk-0".to_owned())),
+            ..SourceServer::default()
+        };
+        has_run
+    }
+
     pub(super) fn uses(&self, claim: &String) -> bool {
         self.pods.iter().any(|pod| pod.claims.contains(claim))
     }

@@ -1,0 +1,66 @@
+//! `spec.deletionProtection`, with the chart's admission policy and the production example.
+
+use anyhow::{Context as _, Result, ensure};
+use e2e::commands::{Kubectl, run};
+use e2e::kubernetes::fixture::TIMEOUT;
+use e2e::wait::wait_for;
+use serde_json::json;
+
+use crate::common::{NAME, entry, spec, wait_for_reason, with_operator};
+use crate::examples::example;
+
+const NAMESPACE: &str = "protected";
+const POLICY: &str = "zab-operator.protected.deletion-protection";
+const FILE: &str = "production.yaml";
+const PROTECTED: [&str; 2] = ["zab/example", "zabuser/orders"];
+
+/// Installs the chart's policy for this namespace only.
+fn install_policy(kubectl: &Kubectl) -> Result<()> {
+    let (chart, namespace) = (e2e::repository().join("charts/zab-operator"), kubectl.namespace());
+    let only = "--show-only=templates/deletion_protection.yaml";
+    let template = ["template", "zab-operator", &chart.to_string_lossy(), only, "-n", namespace];
+    let manifests = run(TIMEOUT, "helm", &template)?;
+    let labels = json!({ "matchLabels": { "kubernetes.io/metadata.name": namespace } });
+    let selector = json!({ "namespaceSelector": labels });
+    kubectl.apply(&format!("{}\n  matchResources: {selector}\n", manifests.trim_end())).map(drop)
+}
+
+fn wait_for_condition(kubectl: &Kubectl, reason: &str) -> Result<()> {
+    let wait = |object| wait_for_reason(kubectl, object, "DeletionProtected", &[reason]).map(drop);
+    PROTECTED.into_iter().try_for_each(wait)
+}
+
+#[test]
+fn production_example_survives_kubectl_delete_but_not_its_namespace() {
+    with_operator(NAMESPACE, |fixture| {
+        let kubectl = fixture.kubectl;
+        let is_set = example(kubectl, FILE, "ZabCluster")?["spec"]["deletionProtection"].take();
+        fixture.apply(NAME, &spec(1, json!({ "deletionProtection": is_set })))?;
+        kubectl.apply(&example(kubectl, FILE, "ZabUser")?.to_string())?;
+        wait_for_reason(kubectl, "zabuser/orders", "Ready", &["Provisioned"])?;
+        let password = entry(kubectl, "orders-credentials", "password")?;
+        wait_for_condition(kubectl, "PolicyMissing")?;
+        install_policy(kubectl)?;
+        wait_for_condition(kubectl, "PolicyInstalled")?;
+
+        let file = e2e::repository().join("docs/examples").join(FILE);
+        let delete_file = ["delete", "--ignore-not-found", "-f", &file.to_string_lossy()];
+        let refusal = kubectl.run(&delete_file).err().context("the file was deleted")?.to_string();
+        ensure!(kubectl.run(&["delete", "zab,zabuser", "--all"]).is_err());
+        for object in PROTECTED {
+            ensure!(kubectl.get(&[object])?["metadata"]["deletionTimestamp"].is_null());
+        }
+        ensure!(entry(kubectl, "orders-credentials", "password")? == password);
+
+        let mut commands = refusal.lines().filter_map(|line| Some(line.split_once("run: ")?.1));
+        let command = commands.find(|it| it.contains("zabusers")).context(refusal.clone())?;
+        run(TIMEOUT, "sh", &["-c", command])?;
+        kubectl.run(&["delete", "zabuser/orders"]).map(drop)
+    });
+    // The namespace is being deleted, and its ensemble is still protected.
+    let kubectl = Kubectl::new(NAMESPACE);
+    let is_gone = || Ok(kubectl.run(&["get", "zab", "--output=name"])?.is_empty().then_some(()));
+    wait_for(TIMEOUT, "the deletion of the ensemble", is_gone).unwrap();
+    let kinds = "validatingadmissionpolicy,validatingadmissionpolicybinding";
+    kubectl.run(&["delete", kinds, POLICY]).unwrap();
+}
