@@ -32,7 +32,7 @@ static NOW: LazyLock<Timestamp> = LazyLock::new(Timestamp::now);
 #[group(id = "restore")]
 #[command(
     after_help = EXAMPLES,
-    group(ArgGroup::new("point").required(true).args(["to", "backup", "before_delete", "from_files"])),
+    group(ArgGroup::new("point").required(true).args(ARCHIVE_POINTS).arg("from_files")),
     group(ArgGroup::new("destination").required(true).args(["data_dir", "path"]))
 )]
 pub(crate) struct Options {

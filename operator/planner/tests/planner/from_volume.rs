@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::actions::Action;
-use crate::properties::{Scenario, assert_converged, voters};
+use crate::properties::{Scenario, assert_converged, settings, voters};
 use crate::world::{ApiRead, World};
 
 fn parse<T: DeserializeOwned>(value: Value) -> T {
@@ -122,7 +122,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..crate::properties::settings() })]
+    #![proptest_config(settings())]
 
     /// The source gets a write whenever it runs before the restore is recorded. The model reports a
     /// leader without all those writes, so no server starts empty or from an outdated copy.
@@ -136,7 +136,7 @@ proptest! {
         for step in &steps {
             match step {
                 Step::Act(action) => scenario.apply(action),
-                Step::Restore(action, value) => drop(scenario.world.restore_command(action, *value)),
+                Step::Restore(name, value) => drop(scenario.world.restore_command(name, *value)),
             }
         }
         scenario.world.restore_command("source", Some("stopped"));

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use store::placement::VERSION_DIR;
@@ -42,7 +43,7 @@ impl Volumes<'_> {
     pub(super) fn search(&self) -> Result<(PathBuf, PathBuf)> {
         let on_data = Search::new(self.root, self.path)?;
         let log_root = self.log_root.unwrap_or(self.root);
-        let on_log = Search::new(log_root, self.log_path)?;
+        let mut on_log = Search::new(log_root, self.log_path)?;
         // Apache ZooKeeper 3.4 may not have written a snapshot yet.
         let has_snapshots = on_data.found.iter().any(|it| it.has_snapshot);
         let is_data = |it: &Found| match has_snapshots {
@@ -50,8 +51,12 @@ impl Volumes<'_> {
             false => it.has_log || self.log_root.is_some() || self.path.is_some(),
         };
         let data = on_data.only("snapshots", "--source-path (fromVolume.path)", is_data)?;
-        // A log beside other snapshots belongs to those.
         let is_chosen = self.log_root.is_some() || self.log_path.is_some();
+        if !is_chosen && on_log.found.iter().all(|it| it.directory != data) {
+            // The user has named a directory that the search does not find.
+            on_log.found.extend(on_data.found.iter().cloned());
+        }
+        // A log beside other snapshots belongs to those.
         let is_log =
             |it: &Found| it.has_log && (is_chosen || !it.has_snapshot || it.directory == data);
         let setting = "--source-log-path (fromVolume.logPath). If dataLogDir is on another volume, \
@@ -179,7 +184,6 @@ pub(super) fn names(directory: &Path) -> Result<Vec<String>> {
 
 /// Returns the error for a file or directory that cannot be read, with its owner if that helps.
 pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> Error {
-    use std::os::unix::fs::MetadataExt as _;
     let owner = path.ancestors().find_map(|it| it.metadata().ok()).map(|it| it.uid());
     let advice = owner.filter(|_| error.kind() == ErrorKind::PermissionDenied).map(|owner| {
         format!(". It belongs to user {owner}, so run as that user (fromVolume.runAsUser)")

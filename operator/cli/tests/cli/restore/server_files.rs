@@ -1,5 +1,7 @@
 //! `restore --from-files`, with the files that Apache ZooKeeper 3.9.5 left after `kill -9`.
 
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -123,8 +125,9 @@ fn several_directories_are_listed_and_an_option_chooses() {
     let found = "Found: copy (snapshots and logs), . (snapshots and logs).";
     let error = volumes.expect_failure(&[], 3, found);
     volumes.expect_failure(&["--source-path=typo"], 3, found);
+    fs::rename(volumes.path("disk/copy/version-2"), volumes.path("disk/renamed")).unwrap();
+    assert!(volumes.restore(&["--source-path=renamed"]).success().contains("zxid 0x14"));
     // A later restore replaces this one, although its arguments name the same volume.
-    assert!(volumes.restore(&["--source-path=copy"]).success().contains("zxid 0x14"));
     volumes.expect_everything(&[word_after(&error, "directory with "), "."]);
 
     let volumes = Volumes::new(&[

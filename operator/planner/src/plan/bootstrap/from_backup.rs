@@ -158,12 +158,11 @@ impl<'a> Restore<'a> {
         }
         let Some(claim_uids) = self.provide_claims(claims, is_moving) else { return };
         let claim_uids: Vec<&str> = claim_uids.iter().map(String::as_str).collect();
-        if let Some((volume, server)) = volume {
-            if let Some(message) = from_volume::wait_message(volume, server) {
-                self.delete_job();
-                self.builder.requeue_within(SOURCE_POLL);
-                return self.builder.wait(Reason::WaitingForSource, message);
-            }
+        if let Some(message) = volume.and_then(|(it, server)| from_volume::wait_message(it, server))
+        {
+            self.delete_job();
+            self.builder.requeue_within(SOURCE_POLL);
+            return self.builder.wait(Reason::WaitingForSource, message);
         }
         let wanted =
             from_backup_objects::job(self.desired, source, first, &claim_uids, self.observed);

@@ -161,6 +161,7 @@ impl World {
         Nodes {
             zones: zones.collect(),
             usable_zones: self.nodes.zones.clone(),
+            source_zones: Default::default(),
             on_cordoned: lost
                 .iter()
                 .filter(|(_, it)| !it.is_gone())
