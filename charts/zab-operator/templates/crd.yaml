@@ -2553,7 +2553,7 @@ spec:
                     - Skipped
                     type: string
                   store:
-                    description: URL of the store.
+                    description: URL of the store, or `pvc://` and the name of the source's PVC.
                     type: string
                   target:
                     description: The requested time, zxid or backup, or `latest`.
