@@ -64,6 +64,7 @@ mod stored;
 mod tls_spec;
 mod users;
 
+mod from_volume;
 mod gate;
 mod missing_objects;
 mod waiting_changes;
