@@ -28,7 +28,7 @@ other_packages=(
 )
 # Only the stage `vm` needs these.
 vm_packages=(debootstrap=debootstrap qemu-system-x86_64=qemu-system-x86)
-# Only the stage `applications` needs this.
+# Only the stages `applications` and `backup_long` need this.
 application_packages=(clickhouse-server=clickhouse-server)
 # Only the stage `resolvers` needs this.
 resolver_packages=(musl-gcc=musl-tools)
@@ -82,7 +82,8 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     demo_long) needs=(lab make podman docker-registry curl unzip zstd bzip2) ;;
     azure) needs=(npm) ;;
     s3) needs=(curl seaweedfs) ;;
-    backup | backup_long) needs=(lab curl javac mvn seaweedfs) ;;
+    backup) needs=(lab curl javac mvn seaweedfs) ;;
+    backup_long) needs=(lab curl javac mvn seaweedfs clickhouse-server) ;;
     cluster) needs=(lab python3 promtool curl) ;;
     installation) needs=(lab make skopeo docker-registry dpkg curl unzip zstd) ;;
     soak_servers | soak_leak) needs=(root namespaces go ss iptables) ;;
@@ -451,7 +452,7 @@ stage_operator() { # scaling, recovery, maintenance and observers, each with its
 stage_backup() { # restore a deleted subtree from S3, and move in from Apache ZooKeeper
   test_backups_in_lab --test-threads=2
 }
-stage_backup_long() { # schedules, a deleted namespace, faults during backups, and a standby of another ensemble
+stage_backup_long() { # schedules, a deleted namespace, faults during backups, a standby of another ensemble, and the recipes of moving in
   test_backups_in_lab --ignored --test-threads=2 --skip whole_lab::
   # This test powers off a zone, so it runs alone.
   test_in_lab operator backup::whole_lab:: --ignored --nocapture

@@ -22,7 +22,7 @@ pub const JARS: &str = "/jars";
 const VOTERS: u8 = 3;
 
 /// The directories that the dynamic linker and the links of Debian's Java lead to.
-const SYSTEM_DIRECTORIES: [&str; 3] = ["/usr", "/lib", "/lib64"];
+pub const SYSTEM_DIRECTORIES: [&str; 3] = ["/usr", "/lib", "/lib64"];
 
 /// The start script of a pod. Its arguments are the Java command line.
 const SCRIPT: &str = r#"echo $((${HOSTNAME##*-} + 1)) > /data/myid && exec "$@""#;

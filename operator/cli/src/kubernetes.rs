@@ -26,6 +26,7 @@ mod change;
 mod status;
 
 mod apply;
+mod move_in;
 mod promote;
 mod recover;
 mod replace;
@@ -109,6 +110,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         common: Disruptive,
     },
+    /// Print the manifest and the steps that replace a ZooKeeper StatefulSet. It changes nothing
+    MoveIn(move_in::Command),
     /// Print the logs of all servers in time order, or the operator's log
     Logs(logs::Command),
     /// Write a support bundle without secrets
@@ -190,6 +193,7 @@ pub(crate) async fn run(command: Command, options: &Options, console: &Console) 
             let plan = |ensemble: &Ensemble| promote::change(ensemble, &request);
             apply(find(&target).await?, &plan, confirmation.yes, waiting).await
         }
+        Command::MoveIn(command) => move_in::run(api, &command, options, console).await,
         Command::Logs(command) => logs::run(api, &command, options, console).await,
         Command::Report(command) => report::run(api, &command, options, console).await,
     }

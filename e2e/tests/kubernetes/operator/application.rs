@@ -108,7 +108,8 @@ impl Endpoint {
                 tokio::try_join!(data, client.get_acl(&path), children)
             };
             let ((data, stat), (acl, _), children) = clients.wait(reads)?;
-            open.extend(children.iter().map(|name| format!("{path}/{name}")));
+            let parent = path.trim_end_matches('/');
+            open.extend(children.iter().map(|name| format!("{parent}/{name}")));
             tree.insert(path, (data.map(|data| data.to_vec()), acl, stat));
         }
         clients.wait(client.close())?;

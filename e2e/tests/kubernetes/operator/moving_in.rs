@@ -1,5 +1,8 @@
 //! A client that writes and holds a lock moves to a standby, which is then promoted.
 
+mod layouts;
+mod recipes;
+
 use anyhow::{Context as _, Result, ensure};
 use e2e::commands::Kubectl;
 use e2e::kubernetes::fixture::{OperatorFixture, TIMEOUT};

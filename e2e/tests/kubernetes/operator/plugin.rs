@@ -52,6 +52,13 @@ impl Plugin {
         Ok(command)
     }
 
+    /// Runs `line` in a shell in which kubectl finds the plugin.
+    pub(crate) fn shell(&self, line: &str) -> Result<()> {
+        let directory = self.directory().to_string_lossy();
+        let path = format!("PATH={directory}:{}", std::env::var("PATH")?);
+        e2e::commands::run(TIMEOUT, "env", &["-C", &directory, &path, "sh", "-ec", line]).map(drop)
+    }
+
     /// Checks the exit code, and returns standard output and standard error.
     pub(crate) fn expect(&self, code: i32, line: &str) -> Result<(String, String)> {
         let output = self.command(line)?.output()?;

@@ -111,6 +111,25 @@ impl ApiServer {
         Ok(list.items.iter().map(|item| json!(item)).collect())
     }
 
+    /// Lists the objects of all namespaces, or those of its own if the user may not see all.
+    pub(super) async fn list_visible<K>(&self, selector: &str) -> Result<Vec<Value>>
+    where
+        K: Resource<DynamicType = ()>,
+    {
+        let kind = ApiResource::erase::<K>(&());
+        let all = Api::<DynamicObject>::all_with(self.client.clone(), &kind);
+        let (action, parameters) = (format!("list {}", resource::<K>()), ListParams::default());
+        match self.send_anywhere(&action, all.list(&parameters.labels(selector))).await {
+            Err(error) if Code::of(&error) == Code::Denied => self.list::<K>(selector).await,
+            list => Ok(list?.items.iter().map(|item| json!(item)).collect()),
+        }
+    }
+
+    pub(super) async fn get_path(&self, path: &str) -> Result<Value> {
+        let request = hyper::Request::get(path).body(Vec::new())?;
+        self.send_anywhere(&format!("get {path}"), self.client.request(request)).await
+    }
+
     pub(super) async fn pods(&self, selector: &str) -> Result<Vec<Pod>> {
         let parameters = ListParams::default().labels(selector);
         Ok(self.send("list pods", self.api::<Pod>().list(&parameters)).await?.items)

@@ -15,7 +15,7 @@ use crate::exit::Code;
 
 /// The name of the operator's container in the chart.
 pub(super) const CONTAINER: &str = "operator";
-const SELECTOR: &str = "app.kubernetes.io/name=zab-operator";
+pub(super) const SELECTOR: &str = "app.kubernetes.io/name=zab-operator";
 /// An operator stops acting when it has not renewed its Lease for a third of this time.
 const LEASE_AGE_MAX: SignedDuration = SignedDuration::from_secs(30);
 /// More than two of the operator's renewal periods.

@@ -90,6 +90,11 @@ pub(super) fn pod_name(text: &str) -> Result<String> {
     name_of_kind(text, &["pod", "pods", "po"])
 }
 
+pub(super) fn stateful_set_name(text: &str) -> Result<String> {
+    let kinds = ["sts", "statefulset", "statefulsets", "statefulset.apps", "statefulsets.apps"];
+    name_of_kind(text, &kinds).context("expected statefulset/NAME")
+}
+
 pub(super) fn duration(text: &str) -> Result<Duration> {
     let parsed = text.parse::<SignedDuration>().ok().filter(SignedDuration::is_positive);
     let expected = "expected a positive duration, such as 90s, 15m or 1h30m";

@@ -1,0 +1,243 @@
+//! Runs `kubectl zab move-in`, and then every command that it prints, word for word.
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use client::{Acl, CreateMode, Id, permission};
+use e2e::commands::{Kubectl, run};
+use e2e::kubernetes::fixture::TIMEOUT;
+use e2e::local::clients::Clients;
+use e2e::wait::wait_for;
+use serde_json::{Value, json};
+
+use super::layouts::{self, Layout, PASSWORD, PINOT, PULSAR, SIGNOZ, SOLR};
+use crate::application::{self, Endpoint, LEDGER, LOCKS, Tree, Writer};
+use crate::common::{volume, with_operator};
+use crate::plugin::Plugin;
+
+/// More than the default of `jute.maxbuffer`.
+const LARGE_BYTES: usize = 2_000_000;
+
+/// A source with data, and the commands that move it.
+struct Move<'a> {
+    kubectl: &'a Kubectl,
+    layout: &'a Layout,
+    plugin: Plugin,
+    /// A Service of the source, which the steps redirect like any other.
+    address: Endpoint,
+    tree: Tree,
+    steps: Vec<String>,
+    way_back: Vec<String>,
+}
+
+impl<'a> Move<'a> {
+    fn prepare(kubectl: &'a Kubectl, layout: &'a Layout, metadata: &Value) -> Result<Self> {
+        layout.deploy(kubectl, metadata)?;
+        let address = Endpoint::of_service(kubectl, &layout.service())?;
+        let id = Id { scheme: "digest", id: "owner:hash".into() };
+        let visible = Acl { perms: permission::READ | permission::ADMIN, ..Acl::OPEN };
+        create(&address, "/app", b"settings", &[Acl::OPEN])?;
+        create(&address, "/app/protected", b"", &[visible, Acl { perms: permission::ALL, id }])?;
+        let (plugin, tree) = (Plugin::install(kubectl)?, address.read("/")?);
+        let (manifest, text) = plugin.expect(0, &format!("move-in statefulset/{}", layout.name))?;
+        eprintln!("{manifest}{text}");
+        ensure!(!manifest.contains(PASSWORD) && !text.contains(PASSWORD));
+        fs::write(plugin.directory().join("zab.yaml"), manifest)?;
+        let (steps, way_back) = text.split_once("The way back").context("no way back")?;
+        let (steps, way_back) = (commands(steps), commands(way_back));
+        Ok(Self { kubectl, layout, plugin, address, tree, steps, way_back })
+    }
+
+    fn run(&self, commands: &[String]) -> Result<()> {
+        commands.iter().try_for_each(|command| {
+            let start = Instant::now();
+            self.plugin.shell(command)?;
+            eprintln!("{:3} s: {command:.150}", start.elapsed().as_secs());
+            Ok(())
+        })
+    }
+
+    /// Checks which program a pod reaches under the source's addresses, and that it has the tree.
+    fn ensure_served_by(&self, is_zab: bool, changing: &[&str]) -> Result<()> {
+        for host in [self.layout.service(), self.layout.pod_host(0)] {
+            wait_for(TIMEOUT, &format!("{host} to lead to the right server"), || {
+                let script = format!("(echo srvr; sleep 1) | nc -w 5 {host} 2181");
+                let answer = self.kubectl.run(&["exec", "client", "--", "sh", "-c", &script])?;
+                ensure!(
+                    answer.contains("Mode: ") && answer.contains("-zab-") == is_zab,
+                    "{answer}"
+                );
+                Ok(Some(()))
+            })?;
+        }
+        let [actual, expected] = [self.address.read("/")?, self.tree.clone()].map(|mut tree| {
+            let is_below = |path: &str, root: &&str| path.starts_with(root);
+            tree.retain(|path, _| {
+                !changing.iter().chain(&["/zookeeper"]).any(|it| is_below(path, it))
+            });
+            // The changing znodes are children of the root.
+            tree.entry("/".to_owned()).and_modify(|root| root.2 = Default::default());
+            tree
+        });
+        application::ensure_same(&actual, &expected)
+    }
+
+    /// Runs the steps under a client that writes and holds a lock.
+    fn run_under_a_writer(&self) -> Result<()> {
+        let mut writer = Writer::start(&self.address)?;
+        writer.wait_for_writes(10)?;
+        self.run(&self.steps)?;
+        writer.wait_for_writes(10)?;
+        writer.ensure_no_write_is_lost(&self.address)?;
+        eprintln!("{}: writes and longest pause: {:?}", self.layout.name, writer.outcome());
+        writer.release_lock(&self.address)?;
+        self.ensure_served_by(true, &[LEDGER, LOCKS])
+    }
+}
+
+/// Returns the indented lines. One that sets a variable stays with the next.
+fn commands(text: &str) -> Vec<String> {
+    let lines = text.lines().filter_map(|line| line.strip_prefix("     "));
+    let lines = lines.map(|it| format!("{it}{}", if it.starts_with("ip=") { "; " } else { "\n" }));
+    String::from_iter(lines).lines().map(str::to_owned).collect()
+}
+
+fn create(address: &Endpoint, path: &str, data: &[u8], acl: &[Acl<'_>]) -> Result<()> {
+    let clients = Clients::new()?;
+    let client = address.connect(&clients, None)?;
+    clients.wait(client.create(path, data, acl, CreateMode::Persistent))?;
+    clients.wait(client.close())
+}
+
+fn helm(release: &str) -> Value {
+    json!({ "annotations": { "meta.helm.sh/release-name": release } })
+}
+
+#[test]
+fn standalone_server_of_pinot_moves_in_with_its_buffer_size() {
+    with_operator("move-pinot", |fixture| {
+        let it = Move::prepare(fixture.kubectl, &PINOT, &helm("pinot"))?;
+        it.run(&it.steps)?;
+        it.ensure_served_by(true, &[])?;
+        create(&it.address, "/large", &vec![0; LARGE_BYTES], &[Acl::OPEN])
+    });
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn standalone_server_of_signoz_moves_in_and_clickhouse_inserts_again() {
+    with_operator("move-signoz", |fixture| {
+        let kubectl = fixture.kubectl;
+        let it = Move::prepare(kubectl, &SIGNOZ, &helm("signoz"))?;
+        layouts::deploy_clickhouse(kubectl, &SIGNOZ.pod_host(0))?;
+        let query = |sql: &str| {
+            let wget = ["/bin/wget", "-qO-", "--post-data", sql, "http://127.0.0.1:8123/"];
+            let command = [&["exec", "clickhouse", "--"], &wget[..]].concat();
+            wait_for(TIMEOUT, sql, || kubectl.run(&command).map(Some))
+        };
+        query(
+            "CREATE TABLE IF NOT EXISTS numbers (number Int32) \
+             ENGINE = ReplicatedMergeTree('/numbers', 'one') ORDER BY number \
+             SETTINGS zookeeper_session_expiration_check_period = 1",
+        )?;
+        query("INSERT INTO numbers VALUES (1)")?;
+        it.run(&it.steps)?;
+        it.ensure_served_by(true, &["/numbers", "/clickhouse"])?;
+        // ClickHouse drops a repeated insert only if the hash of its block has moved in.
+        query("INSERT INTO numbers VALUES (1)")?;
+        query("INSERT INTO numbers VALUES (2)")?;
+        let rows = query("SELECT number FROM numbers ORDER BY number")?;
+        ensure!(rows.split_whitespace().eq(["1", "2"]), "{rows}");
+        create(&it.address.for_user("app", PASSWORD), "/by-sasl", b"", &[Acl::OPEN])
+    });
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn way_back_before_any_write_finds_the_files_of_the_source_unchanged() {
+    with_operator("move-back", |fixture| {
+        let (kubectl, pod) = (fixture.kubectl, format!("{}-0", SIGNOZ.name));
+        let it = Move::prepare(kubectl, &SIGNOZ, &json!({}))?;
+        let directory = volume(kubectl, &pod)?.display().to_string();
+        let files = || {
+            let (each, sum) = (["-printf", "%p %U %G %m %T@\n"], ["-exec", "sha256sum", "{}", ";"]);
+            run(
+                TIMEOUT,
+                "find",
+                &[&[directory.as_str()], &each[..], &["-type", "f"], &sum].concat(),
+            )
+        };
+        let stop =
+            it.steps.iter().position(|it| it.ends_with("--replicas=0")).context("no stop")?;
+        it.run(&it.steps[..=stop])?;
+        kubectl.run_for(TIMEOUT, &["wait", "--for=delete", "pod", &pod, "--timeout=5m"])?;
+        let before = files()?;
+        ensure!(before.contains("version-2/log."), "{before}");
+        it.run(&it.steps[stop + 1..])?;
+        it.ensure_served_by(true, &[])?;
+        let (start, others) = it.way_back.split_last().context("no way back")?;
+        it.run(others)?;
+        ensure!(files()? == before, "the files have changed:\n{before}\n{}", files()?);
+        it.run(std::slice::from_ref(start))?;
+        SIGNOZ.wait_until_ready(kubectl)?;
+        it.ensure_served_by(false, &[])
+    });
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn ensemble_of_pulsar_moves_in_without_losing_a_write_or_a_session() {
+    with_operator("move-pulsar", |fixture| {
+        let it = Move::prepare(fixture.kubectl, &PULSAR, &helm("pulsar"))?;
+        it.run_under_a_writer()?;
+        create(&it.address, "/large", &vec![0; LARGE_BYTES], &[Acl::OPEN])
+    });
+}
+
+/// Pravega's operator does not run. Its resource and its Deployment are there to be found.
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn ensemble_of_solr_moves_in_and_keeps_its_claims_and_services() {
+    with_operator("move-solr", |fixture| {
+        let kubectl = fixture.kubectl;
+        let (group, kind) = ("zookeeper.pravega.io", "ZookeeperCluster");
+        let resource = format!("zookeeperclusters.{group}");
+        let schema = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
+        let version = json!({
+            "name": "v1beta1", "served": true, "storage": true,
+            "schema": { "openAPIV3Schema": schema },
+        });
+        let definition = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": { "name": resource },
+            "spec": {
+                "group": group, "scope": "Namespaced", "versions": [version],
+                "names": { "kind": kind, "plural": "zookeeperclusters" },
+            },
+        });
+        kubectl.apply(&definition.to_string())?;
+        kubectl.run(&["wait", "--for=condition=Established", "crd", &resource])?;
+        let version = format!("{group}/v1beta1");
+        let owner = json!({
+            "apiVersion": version, "kind": kind, "metadata": { "name": SOLR.name },
+            "spec": { "persistence": { "reclaimPolicy": "Delete" } },
+        });
+        kubectl.apply(&owner.to_string())?;
+        let image = "--image=lab.local/zookeeper-operator:absent";
+        kubectl.run(&["create", "deployment", "pravega", image])?;
+        let uid = &kubectl.get(&[&resource, SOLR.name])?["metadata"]["uid"];
+        let owner = json!({ "apiVersion": version, "kind": kind, "name": SOLR.name, "uid": uid });
+        let it = Move::prepare(kubectl, &SOLR, &json!({ "ownerReferences": [owner] }))?;
+        it.run_under_a_writer()?;
+        let persistence = &kubectl.get(&[&resource, SOLR.name])?["spec"]["persistence"];
+        ensure!(persistence["reclaimPolicy"] == "Retain");
+        ensure!(kubectl.get(&["deployment", "pravega"])?["spec"]["replicas"] == 0);
+        kubectl.run(&["delete", &resource, SOLR.name, "--cascade=foreground"])?;
+        kubectl.run(&["delete", "crd", &resource])?;
+        kubectl.get(&["pvc", &format!("data-{}-2", SOLR.name)])?;
+        it.ensure_served_by(true, &[LEDGER, LOCKS])?;
+        // Only skipACL allows this.
+        create(&it.address, "/app/protected/child", b"", &[Acl::OPEN])
+    });
+}

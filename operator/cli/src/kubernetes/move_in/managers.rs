@@ -1,0 +1,121 @@
+//! Finds what would delete the source's claims or undo a step: Kubernetes, Helm, Argo CD, Flux or
+//! another operator.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::script::{Kubectl, Step, quote};
+use super::source::{Source, items, name, text};
+
+pub(super) const PRAVEGA_KIND: &str = "ZookeeperCluster";
+/// The prefixes of the labels with which Flux marks its objects, and the kinds that own those.
+const FLUX: [(&str, &str); 2] =
+    [("helm.toolkit.fluxcd.io", "HelmRelease"), ("kustomize.toolkit.fluxcd.io", "Kustomization")];
+
+/// A program that manages the source.
+#[derive(Default)]
+pub(super) struct Manager {
+    /// Its commands that stop it, and those that start it again.
+    pub(super) suspend: Vec<String>,
+    pub(super) resume: Vec<String>,
+    /// The annotation that keeps it from deleting an object that its manifests no longer have.
+    pub(super) keep: Option<&'static str>,
+}
+
+/// Returns the managers of the source, each under a sentence that names it.
+pub(super) fn find(source: &Source, kubectl: Kubectl<'_>) -> BTreeMap<String, Manager> {
+    let mut found = BTreeMap::new();
+    for object in [&source.set].into_iter().chain(&source.owners) {
+        let (labels, annotations) =
+            (&object["metadata"]["labels"], &object["metadata"]["annotations"]);
+        if let Some(release) = annotations["meta.helm.sh/release-name"].as_str() {
+            let sentence = format!(
+                "Helm: do not upgrade or roll back the release {release} before the last step."
+            );
+            let keep = Some("helm.sh/resource-policy=keep");
+            found.insert(sentence, Manager { keep, ..Manager::default() });
+        }
+        let is_applied = items(&object["metadata"]["managedFields"])
+            .any(|it| it["manager"] == "argocd-controller");
+        let tracked = annotations["argocd.argoproj.io/tracking-id"].as_str();
+        let application = tracked
+            .and_then(|id| id.split(':').next())
+            .or(labels["argocd.argoproj.io/instance"].as_str())
+            .or(labels["app.kubernetes.io/instance"].as_str().filter(|_| is_applied));
+        if let Some(application) = application.map(|it| it.replace('_', "/")) {
+            let suspend =
+                vec![format!("argocd app set {} --sync-policy=none", quote(&application))];
+            let keep = Some("argocd.argoproj.io/sync-options=Prune=false");
+            let sentence =
+                format!("Argo CD: do not sync the application {application} before the last step.");
+            found.insert(sentence, Manager { suspend, resume: Vec::new(), keep });
+        }
+        for (prefix, kind) in FLUX {
+            let Some(owner) = labels[format!("{prefix}/name")].as_str() else { continue };
+            let namespace =
+                labels[format!("{prefix}/namespace")].as_str().unwrap_or(kubectl.namespace);
+            let resource = format!("{}s.{prefix}/{owner}", kind.to_lowercase());
+            let [suspend, resume] = [true, false].map(|suspend| {
+                vec![
+                    Kubectl { namespace, ..kubectl }
+                        .patch(&resource, &json!({ "spec": { "suspend": suspend } })),
+                ]
+            });
+            let keep =
+                Some("kustomize.toolkit.fluxcd.io/prune=disabled").filter(|_| kind != FLUX[0].1);
+            found.insert(
+                format!("Flux: suspend the {kind} {namespace}/{owner}."),
+                Manager { suspend, resume, keep },
+            );
+        }
+    }
+    if let Some(owner) = source.owners.first() {
+        let mut manager = Manager::default();
+        for operator in &source.pravega_operators {
+            let kubectl =
+                Kubectl { namespace: text(&operator["metadata"]["namespace"]), ..kubectl };
+            let scale = |replicas: u64| {
+                kubectl.run(format!("scale deployment/{} --replicas={replicas}", name(operator)))
+            };
+            manager.suspend.push(scale(0));
+            manager.resume.push(scale(operator["spec"]["replicas"].as_u64().unwrap_or(1).max(1)));
+        }
+        let (kind, owner) = (text(&owner["kind"]), name(owner));
+        let sentence = format!(
+            "The operator of the {kind} {owner}: stop it until you have deleted that resource."
+        );
+        found.insert(sentence, manager);
+    }
+    found
+}
+
+/// Returns the step that keeps the source's claims, if something would delete them.
+pub(super) fn retain_claims(source: &Source, kubectl: Kubectl<'_>) -> Option<Step> {
+    let mut commands = Vec::new();
+    // An operator undoes a change to what it owns, so the topmost owner comes first.
+    for owner in source.owners.iter().rev() {
+        let (resource, path) = match text(&owner["kind"]) {
+            "SolrCloud" => (
+                "solrclouds.solr.apache.org",
+                "/spec/zookeeperRef/provided/persistence/reclaimPolicy",
+            ),
+            PRAVEGA_KIND => {
+                ("zookeeperclusters.zookeeper.pravega.io", "/spec/persistence/reclaimPolicy")
+            }
+            _ => continue,
+        };
+        if owner.pointer(path).is_some_and(|policy| policy == "Delete") {
+            let patch = json!([{ "op": "replace", "path": path, "value": "Retain" }]);
+            commands.push(kubectl.patch(&format!("{resource}/{}", name(owner)), &patch));
+        }
+    }
+    let policy = &source.set["spec"]["persistentVolumeClaimRetentionPolicy"];
+    if policy["whenScaled"] == "Delete" || policy["whenDeleted"] == "Delete" {
+        let policy = json!({ "whenScaled": "Retain", "whenDeleted": "Retain" });
+        let patch = json!({ "spec": { "persistentVolumeClaimRetentionPolicy": policy } });
+        commands.push(kubectl.patch(&format!("statefulset/{}", source.name()), &patch));
+    }
+    let text = "Keep the source's PVCs, which its present settings would delete.";
+    (!commands.is_empty()).then(|| Step::new(text, commands))
+}

@@ -1,0 +1,259 @@
+//! Builds the `ZabCluster` that replaces the source, or says why there can be none.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::core::{Selector, SelectorExt as _};
+use planner::model::drift::quantity;
+use planner::names;
+use serde_json::{Value, json};
+
+use super::bootstrap;
+use super::server::{JAAS_KEY, Server};
+use super::settings::{self, JAAS_DIRECTORY};
+use super::source::{Source, items, name, refusal, text};
+
+/// The first release whose operator knows `fromVolume`.
+const FROM_VOLUME_SINCE: (u32, u32) = (0, 8);
+const NAME_LENGTH_MAX: usize = 40;
+/// Leaves 170 MiB for the tree.
+const MEMORY_MIN_MIB: i128 = 256;
+
+/// The new ensemble, and what the user must know about it.
+pub(super) struct Manifest {
+    pub(super) object: Value,
+    pub(super) is_standby: bool,
+    /// The names of the settings that stay behind, by reason.
+    pub(super) left: BTreeMap<&'static str, Vec<String>>,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn build(source: &Source, chosen: Option<&str>, without: &[String]) -> Result<Manifest> {
+    let (first, mut warnings) = (source.first(), Vec::new());
+    let is_standby = bootstrap::is_ensemble(first)?;
+    let settings = settings::sort(first, is_standby, without)?;
+    let (field, origin) = match is_standby {
+        true => ("fromZooKeeper", bootstrap::from_zookeeper(source)?),
+        false => ("fromVolume", bootstrap::from_volume(source)?),
+    };
+    for server in &source.servers[1..] {
+        let (ours, theirs) =
+            (&settings.config, settings::sort(server, is_standby, without)?.config);
+        if let Some(key) =
+            ours.keys().chain(theirs.keys()).find(|it| ours.get(*it) != theirs.get(*it))
+        {
+            let [one, other] = [first, server].map(|it| name(&it.pod));
+            return Err(refusal(format!(
+                "{one} and {other} differ in {key}. Finish their rollout, or pass --without={key}"
+            )));
+        }
+    }
+    warnings.extend(check_operator(source, field)?);
+    let ensemble = ensemble_name(source, chosen, (field, &origin))?;
+    let mut spec = json!({
+        "replicas": (items(&origin["servers"]).count() | 1).clamp(3, 11),
+        "bootstrap": { field: origin },
+        "config": settings.config,
+        "pods": pods(source, &mut warnings),
+    });
+    if settings.config.contains_key(JAAS_KEY) {
+        let mount = json!({ "name": "jaas", "mountPath": JAAS_DIRECTORY, "readOnly": true });
+        spec["pods"]["template"]["spec"] = json!({
+            "containers": [{ "name": names::CONTAINER, "volumeMounts": [mount] }],
+            "volumes": [{ "name": "jaas", "secret": { "secretName": format!("{ensemble}-jaas") } }],
+        });
+    }
+    let [data, log] = bootstrap::places(first).map(|place| Some(place?.claim));
+    for (volume, claim) in
+        [("data", data.clone()), ("log", log.filter(|it| Some(it) != data.as_ref()))]
+    {
+        if let Some(claim) = source.claims.iter().find(|it| Some(name(it)) == claim.as_deref()) {
+            spec["storage"][volume] = storage(claim, &mut warnings);
+        }
+    }
+    if let Some(policy) = network_policy(source, &mut warnings) {
+        spec["networkPolicy"] = policy;
+    }
+    let object = json!({
+        "apiVersion": "zab.dev/v1", "kind": "ZabCluster",
+        "metadata": { "name": ensemble, "namespace": source.namespace() }, "spec": spec,
+    });
+    Ok(Manifest { object, is_standby, left: settings.left, warnings })
+}
+
+/// Fails if the CRD or the operator would drop `field`, and then start an empty ensemble. Returns a
+/// warning if no operator is visible. The steps then stop before they touch the source.
+fn check_operator(source: &Source, field: &str) -> Result<Option<String>> {
+    let empty = "so the new ensemble would start empty. Upgrade the operator with its CRDs";
+    if source.schema.is_null() {
+        return Err(refusal("the CRD zabclusters.zab.dev is missing. Install the operator"));
+    }
+    if source.schema["properties"]["spec"]["properties"]["bootstrap"]["properties"][field].is_null()
+    {
+        return Err(refusal(format!("the installed CRD lacks spec.bootstrap.{field}, {empty}")));
+    }
+    let mut is_watched = false;
+    for operator in &source.operators {
+        let container = &operator["spec"]["template"]["spec"]["containers"][0];
+        let list =
+            items(&container["args"]).find_map(|it| text(it).strip_prefix("--watch-namespaces="));
+        if list.is_some_and(|list| !list.split(',').any(|it| it == source.namespace())) {
+            continue;
+        }
+        is_watched = true;
+        let tag = text(&container["image"]).split('@').next().and_then(|it| it.rsplit(':').next());
+        let label = text(&operator["metadata"]["labels"]["app.kubernetes.io/version"]);
+        let known = [tag.unwrap_or_default(), label].into_iter().find_map(|version| {
+            let mut numbers = version.trim_start_matches('v').split('.').map(|it| it.parse().ok());
+            Some((version, (numbers.next()??, numbers.next()??)))
+        });
+        if let Some((version, _)) =
+            known.filter(|it| field == "fromVolume" && it.1 < FROM_VOLUME_SINCE)
+        {
+            let operator =
+                format!("{}/{}", text(&operator["metadata"]["namespace"]), name(operator));
+            return Err(refusal(format!(
+                "the operator {operator} has version {version} and ignores {field}, {empty}"
+            )));
+        }
+    }
+    Ok((!is_watched).then(|| {
+        format!(
+            "you can see no operator for namespace {}, so its version is unknown",
+            source.namespace()
+        )
+    }))
+}
+
+/// Returns a name that is free. `bootstrap` has no effect on an ensemble or PVCs with data.
+fn ensemble_name(source: &Source, chosen: Option<&str>, origin: (&str, &Value)) -> Result<String> {
+    let start = source.name().trim_start_matches(|it: char| !it.is_ascii_lowercase());
+    let start = String::from_iter(start.replace('.', "-").chars().take(NAME_LENGTH_MAX - 4));
+    let default = format!("{start}-zab").trim_start_matches('-').to_owned();
+    let ensemble = chosen.map_or(default, str::to_owned);
+    let is_valid =
+        ensemble.starts_with(|it: char| it.is_ascii_lowercase()) && !ensemble.contains('.');
+    if !is_valid || ensemble.len() > NAME_LENGTH_MAX {
+        return Err(refusal("--ensemble takes a letter and at most 39 more of a-z, 0-9 and '-'"));
+    }
+    let taken = match source.ensembles.iter().find(|it| name(it) == ensemble) {
+        Some(existing) => {
+            let (status, theirs) = (&existing["status"], &existing["spec"]["bootstrap"][origin.0]);
+            let is_waiting = status["restore"]["phase"] == "Running"
+                || matches!(text(&status["standby"]["phase"]), "Syncing" | "Following");
+            let is_same = ["claimName", "servers"].iter().all(|it| theirs[it] == origin.1[it]);
+            (!is_waiting || !is_same).then(|| format!("the ZabCluster {ensemble}"))
+        }
+        None => {
+            let is_own =
+                |claim: &&Value| claim["metadata"]["labels"][names::ENSEMBLE_LABEL] == ensemble;
+            let claim = source.claims.iter().find(is_own).map(|it| format!("the PVC {}", name(it)));
+            let service =
+                source.services.iter().find(|it| name(it) == names::client_service(&ensemble));
+            let set = (ensemble == source.name()).then(|| format!("the StatefulSet {ensemble}"));
+            set.or(claim).or(service.map(|it| format!("the Service {}", name(it))))
+        }
+    };
+    match taken {
+        Some(object) => Err(refusal(format!(
+            "{object} exists already. Delete it if you no longer need it, or choose another name \
+             for the new ensemble with --ensemble"
+        ))),
+        None => Ok(ensemble),
+    }
+}
+
+fn pods(source: &Source, warnings: &mut Vec<String>) -> Value {
+    let (first, template) = (source.first(), &source.set["spec"]["template"]["spec"]);
+    let (request, limit) = source.servers.iter().map(memory_mib).max().unwrap_or_default();
+    let cpu = first.container["resources"]["requests"]["cpu"].as_str().unwrap_or("100m");
+    let mut pods = json!({ "resources": {
+        "requests": { "cpu": cpu, "memory": format!("{request}Mi") },
+        "limits": { "memory": format!("{limit}Mi") },
+    }});
+    if let Some(cpu) = first.container["resources"]["limits"].get("cpu") {
+        pods["resources"]["limits"]["cpu"] = cpu.clone();
+    }
+    for field in ["nodeSelector", "tolerations", "priorityClassName"] {
+        if let Some(value) = template.get(field) {
+            pods[field] = value.clone();
+        }
+    }
+    if let Some(nodes) = template["affinity"].get("nodeAffinity") {
+        pods["affinity"]["nodeAffinity"] = nodes.clone();
+    }
+    let others = items(&template["containers"]).filter(|it| it["name"] != first.container["name"]);
+    warnings.extend(others.map(|it| format!("the container {} stays behind", text(&it["name"]))));
+    let is_down = |pod: &String| source.servers.iter().all(|it| name(&it.pod) != pod);
+    let down = source.pods().into_iter().filter(is_down);
+    warnings
+        .extend(down.map(|pod| format!("{pod} does not run, so its settings were not compared")));
+    pods
+}
+
+/// Returns the request and the limit. The source's tree cannot outgrow its heap or its limit, and
+/// zab gives the tree two thirds of the memory.
+fn memory_mib(server: &Server) -> (i128, i128) {
+    let mib = |amount: &str| Some((quantity(amount)? / 1000) >> 20);
+    let own = |kind: &str| mib(text(&server.container["resources"][kind]["memory"]));
+    let heap = server.heap.as_ref().map(|heap| heap.to_uppercase());
+    let heap = heap.and_then(|heap| mib(&format!("{heap}i")).or(mib(&heap)));
+    let resident = server.resident_bytes >> 20;
+    let tree_max = [heap, own("limits")].into_iter().flatten().min().unwrap_or(2 * resident);
+    let rounded = |mib: i128| (mib + 63) / 64 * 64;
+    let limit = rounded(tree_max * 3 / 2).max(MEMORY_MIN_MIB);
+    (rounded(resident).max(own("requests").unwrap_or(0)).min(limit), limit)
+}
+
+fn storage(claim: &Value, warnings: &mut Vec<String>) -> Value {
+    let mut volume = json!({ "size": claim["spec"]["resources"]["requests"]["storage"] });
+    match text(&claim["spec"]["storageClassName"]) {
+        "" => {
+            warnings.push(format!("{} has no storage class, so the default applies", name(claim)))
+        }
+        class => volume["storageClassName"] = json!(class),
+    }
+    volume
+}
+
+/// Returns `spec.networkPolicy` if policies restrict the connections to the source. It admits the
+/// same clients.
+fn network_policy(source: &Source, warnings: &mut Vec<String>) -> Option<Value> {
+    let has_type =
+        |policy: &Value, kind: &str| items(&policy["spec"]["policyTypes"]).any(|it| it == kind);
+    let labels = serde_json::from_value(source.first().pod["metadata"]["labels"].clone()).ok()?;
+    let mut isolating = Vec::new();
+    for policy in &source.policies {
+        if has_type(policy, "Egress")
+            && !items(&policy["spec"]["egress"]).any(|it| *it == json!({}))
+        {
+            warnings.push(format!(
+                "the NetworkPolicy {} restricts egress. Let its pods reach the new servers",
+                name(policy)
+            ));
+        }
+        let selector =
+            serde_json::from_value::<LabelSelector>(policy["spec"]["podSelector"].clone());
+        let selector = Selector::try_from(selector.unwrap_or_default());
+        if has_type(policy, "Ingress") && selector.is_ok_and(|it| it.matches(&labels)) {
+            isolating.push(policy);
+        }
+    }
+    let admits = |port: &Value| {
+        let range = port["port"].as_u64().zip(port["endPort"].as_u64());
+        let is_within = range
+            .zip(source.client_port())
+            .is_some_and(|((a, b), own)| (a..=b).contains(&own.into()));
+        let is_tcp = port["protocol"].as_str().is_none_or(|it| it == "TCP");
+        is_tcp && (port["port"].is_null() || is_within || source.is_client_port(&port["port"]))
+    };
+    let rules = isolating.iter().flat_map(|policy| items(&policy["spec"]["ingress"]));
+    let rules =
+        rules.filter(|it| items(&it["ports"]).next().is_none() || items(&it["ports"]).any(admits));
+    let lists = Vec::from_iter(rules.map(|rule| Vec::from_iter(items(&rule["from"]))));
+    (!isolating.is_empty()).then(|| match lists.iter().any(Vec::is_empty) {
+        true => json!({ "enabled": true }),
+        false => json!({ "clientFrom": lists.concat(), "metricsFrom": lists.concat() }),
+    })
+}

@@ -1,0 +1,63 @@
+//! The steps that the command prints, and the commands in them.
+
+use std::fmt;
+
+use serde::Serialize;
+use serde_json::Value;
+
+/// Sentences for the user, and commands for a POSIX shell.
+#[derive(Default, Serialize)]
+pub(super) struct Step {
+    pub(super) text: String,
+    pub(super) commands: Vec<String>,
+}
+
+impl Step {
+    pub(super) fn new(text: impl Into<String>, commands: impl IntoIterator<Item = String>) -> Self {
+        Self { text: text.into(), commands: commands.into_iter().collect() }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(formatter, "{}", self.text.trim_end().replace('\n', "\n   "))?;
+        self.commands.iter().try_for_each(|command| writeln!(formatter, "     {command}"))
+    }
+}
+
+/// Writes commands for the Kubernetes cluster and the namespace that the user has chosen.
+#[derive(Clone, Copy)]
+pub(super) struct Kubectl<'a> {
+    pub(super) namespace: &'a str,
+    /// The user's `--context` and `--kubeconfig`, each after a space.
+    pub(super) options: &'a str,
+}
+
+impl Kubectl<'_> {
+    pub(super) fn run(self, arguments: impl fmt::Display) -> String {
+        format!("kubectl -n {}{} {arguments}", quote(self.namespace), self.options)
+    }
+
+    /// kubectl accepts no options before the name of a plugin.
+    pub(super) fn plugin(self, arguments: impl fmt::Display) -> String {
+        format!("kubectl zab {arguments} -n {}{}", self.namespace, self.options)
+    }
+
+    /// An array is a JSON patch, and an object is a merge patch.
+    pub(super) fn patch(self, object: &str, patch: &Value) -> String {
+        let kind = if patch.is_array() { "json" } else { "merge" };
+        self.run(format!("patch {} --type={kind} -p {}", quote(object), quote(&patch.to_string())))
+    }
+
+    pub(super) fn apply(self, object: &Value) -> String {
+        format!("echo {} | {}", quote(&object.to_string()), self.run("apply -f -"))
+    }
+}
+
+/// Returns `word` as one word of a shell.
+pub(super) fn quote(word: &str) -> String {
+    match word.chars().all(|it| it.is_ascii_alphanumeric() || "-_./:=@".contains(it)) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

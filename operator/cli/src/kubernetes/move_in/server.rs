@@ -1,0 +1,209 @@
+//! Reads the settings of a server from its container.
+//!
+//! A start script can add flags and write `zoo.cfg`, so only the running process shows them all.
+//! The container needs `sh` and `cat`, and nothing is written there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result, anyhow};
+use serde_json::Value;
+
+/// Prints the id and the arguments of each process, after a byte that no argument has.
+pub(super) const PROCESSES: &str =
+    r#"cd /proc; for p in [0-9]*; do printf '\001%s\000' "$p"; cat "$p/cmdline"; done; true"#;
+/// Root may not read the environment of another user's process in a container. It then gets that of
+/// the container, and its working directory in the scripts below.
+pub(super) const ENVIRONMENT: &str = r#"cat "/proc/$1/environ" || cat /proc/self/environ"#;
+pub(super) const FILE: &str = r#"cd "/proc/$1/cwd"; cat "$2""#;
+pub(super) const REAL_PATH: &str = r#"cd "/proc/$1/cwd"; cd -P "$2" && pwd -P"#;
+
+/// The main classes of Apache ZooKeeper and of Pulsar's wrapper.
+const MAIN_CLASSES: [&str; 3] = [".QuorumPeerMain", ".ZooKeeperServerMain", ".ZooKeeperStarter"];
+/// The keys whose Java properties lack the prefix `zookeeper.`.
+const BARE_PROPERTIES: [&str; 4] =
+    ["jute.maxbuffer", "readonlymode.enabled", "znode.container.", "java.security."];
+/// The keys that have no Java property, so that a flag with their name has no effect.
+#[rustfmt::skip]
+const FILE_KEYS: [&str; 16] = [
+    "autopurge.", "clientPort", "connectToLearnerMasterLimit", "dataDir", "dataLogDir",
+    "dynamicConfigFile", "initLimit", "localSessions", "maxClientCnxns", "maxSessionTimeout",
+    "minSessionTimeout", "secureClientPort", "server.", "standaloneEnabled", "syncLimit",
+    "tickTime",
+];
+/// The variables of zab's compatible image that are no settings of the ensemble.
+const IMAGE_VARIABLES: [&str; 4] =
+    ["ZAB_COMPATIBLE_IMAGE", "ZAB_LOG", "ZAB_SESSION_PASSWORDS", "ZAB_SOURCED_DIRECTORY"];
+pub(super) const JAAS_KEY: &str = "java.security.auth.login.config";
+
+/// A running server. Its settings may have passwords, so it is not `Debug`.
+pub(super) struct Server {
+    pub(super) pod: Value,
+    pub(super) container: Value,
+    pub(super) environment: BTreeMap<String, String>,
+    /// The effective settings with the members, by the names that `zoo.cfg` gives them.
+    pub(super) settings: BTreeMap<String, String>,
+    /// The flags that are no settings, without their values.
+    pub(super) other_flags: BTreeSet<String>,
+    /// The value of `-Xmx`.
+    pub(super) heap: Option<String>,
+    pub(super) resident_bytes: i128,
+    pub(super) id: Option<String>,
+    /// The real paths of `version-2` in `dataDir` and in `dataLogDir`.
+    pub(super) directories: [String; 2],
+    /// The text of the JAAS file, if that could be read.
+    pub(super) jaas: Option<String>,
+}
+
+impl Server {
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.settings.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the server in `container`, if one runs there. `run` runs a script with arguments.
+    pub(super) async fn read(
+        (pod, container): (&Value, &Value),
+        run: impl AsyncFn(&str, &[&str]) -> Result<Vec<u8>>,
+    ) -> Result<Option<Self>> {
+        let text = async |script: &str, arguments: &[&str]| {
+            anyhow::Ok(String::from_utf8_lossy(&run(script, arguments).await?).into_owned())
+        };
+        let processes = text(PROCESSES, &[]).await?;
+        let Some((pid, is_java, arguments)) = find_process(&processes) else { return Ok(None) };
+        let environment = text(ENVIRONMENT, &[pid]).await?;
+        let pairs = environment.split('\0').filter_map(|entry| entry.split_once('='));
+        let environment = BTreeMap::from_iter(pairs.map(|(a, b)| (a.to_owned(), b.to_owned())));
+        let mut flags = Vec::new();
+        for word in words_of_jvm(&arguments, &environment, is_java) {
+            match word.strip_prefix('@').or(word.strip_prefix("-XX:VMOptionsFile=")) {
+                Some(file) => flags.extend(split(&text(FILE, &[pid, file]).await?)),
+                None => flags.push(word),
+            }
+        }
+        let read_settings = async |path: &str| {
+            let lines = membership::properties::parse(&run(FILE, &[pid, path]).await?)
+                .map_err(|error| anyhow!("line {} of {path} is malformed", error.line))?;
+            anyhow::Ok(lines.into_iter().map(|it| (it.key, it.value.trim().to_owned())))
+        };
+        let file = arguments.last().copied().unwrap_or_default();
+        let lines = read_settings(file).await.context("its last argument is no zoo.cfg")?;
+        let (mut settings, other_flags) = merge(lines, &flags, is_java);
+        if let Some(file) = settings.get("dynamicConfigFile").cloned() {
+            settings.extend(read_settings(&file).await?);
+        }
+        let is_setting = |(name, value): &(&String, &String)| {
+            // Kubernetes sets variables with these parts for each Service.
+            let is_link = name.contains("_SERVICE_") || name.contains("_TCP");
+            let is_other = is_link || IMAGE_VARIABLES.iter().any(|it| name.starts_with(it));
+            !is_java && name.starts_with("ZAB_") && !is_other && !value.starts_with("tcp://")
+        };
+        settings.extend(environment.iter().filter(is_setting).map(|(a, b)| (a.clone(), b.clone())));
+        let get = |key: &str| settings.get(key).filter(|value| !value.is_empty());
+        let data = get("dataDir").with_context(|| format!("{file} has no dataDir"))?;
+        let mut directories = [data, get("dataLogDir").unwrap_or(data)].map(String::clone);
+        for directory in &mut directories {
+            let path = text(REAL_PATH, &[pid, &format!("{directory}/version-2")]).await?;
+            *directory = path.trim_end().to_owned();
+        }
+        let id = text(FILE, &[pid, &format!("{data}/myid")]).await.ok();
+        let status = text(FILE, &[pid, &format!("/proc/{pid}/status")]).await?;
+        let resident = status.split("VmRSS:").nth(1).and_then(|it| it.split_whitespace().next());
+        let jaas = match get(JAAS_KEY) {
+            Some(path) => text(FILE, &[pid, jaas_path(path)]).await.ok(),
+            None => None,
+        };
+        Ok(Some(Self {
+            pod: pod.clone(),
+            container: container.clone(),
+            heap: flags.iter().rev().find_map(|it| it.strip_prefix("-Xmx")).map(str::to_owned),
+            resident_bytes: resident.and_then(|it| it.parse::<i128>().ok()).unwrap_or(0) << 10,
+            id: id.map(|id| id.trim().to_owned()),
+            environment,
+            settings,
+            other_flags,
+            directories,
+            jaas,
+        }))
+    }
+}
+
+/// Returns the path in a value of [`JAAS_KEY`].
+pub(super) fn jaas_path(value: &str) -> &str {
+    value.trim_start_matches('=').trim_start_matches("file:")
+}
+
+/// Returns the process id of the server, whether it is Java, and its arguments. Probes also run
+/// Java, and the `zab-server` of a probe has an option.
+fn find_process(processes: &str) -> Option<(&str, bool, Vec<&str>)> {
+    processes.split('\u{1}').find_map(|process| {
+        let mut words = process.split_terminator('\0');
+        let (pid, program) = (words.next()?, words.next()?.rsplit('/').next()?);
+        let arguments = Vec::from_iter(words);
+        let is_main = |word: &&str| MAIN_CLASSES.iter().any(|class| word.ends_with(class));
+        let is_java = program == "java" && arguments.iter().any(is_main);
+        (is_java || (program == "zab-server" && arguments.len() == 1))
+            .then_some((pid, is_java, arguments))
+    })
+}
+
+/// Returns the flags in the order in which they apply. A later one wins.
+fn words_of_jvm(
+    arguments: &[&str],
+    environment: &BTreeMap<String, String>,
+    is_java: bool,
+) -> Vec<String> {
+    let variable = |name: &str| split(environment.get(name).map_or("", String::as_str));
+    let own = match is_java {
+        true => arguments.iter().map(|word| (*word).to_owned()).collect(),
+        false => [variable("SERVER_JVMFLAGS"), variable("JVMFLAGS")].concat(),
+    };
+    [variable("JAVA_TOOL_OPTIONS"), variable("JDK_JAVA_OPTIONS"), own, variable("_JAVA_OPTIONS")]
+        .concat()
+}
+
+/// Splits a variable or a file of flags at whitespace outside quotes, and skips comments.
+fn split(text: &str) -> Vec<String> {
+    let words = |line| {
+        let mut is_quoted = false;
+        let words = str::split(line, move |letter: char| {
+            is_quoted ^= matches!(letter, '"' | '\'');
+            !is_quoted && letter.is_whitespace()
+        });
+        words.take_while(|it| !it.starts_with('#')).map(|it| it.replace(['"', '\''], ""))
+    };
+    text.lines().flat_map(words).filter(|word| !word.is_empty()).collect()
+}
+
+/// Returns the key that the Java property `name` sets.
+pub(super) fn key_of_property(name: &str) -> Option<&str> {
+    let has = |list: &[&str], key: &str| list.iter().any(|start| key.starts_with(start));
+    match name.strip_prefix("zookeeper.") {
+        Some(key) => (!has(&BARE_PROPERTIES, key) && !has(&FILE_KEYS, key)).then_some(key),
+        None => (has(&BARE_PROPERTIES, name) || name.starts_with("zab.")).then_some(name),
+    }
+}
+
+/// Returns the settings, and the names of the flags that are none.
+fn merge(
+    lines: impl Iterator<Item = (String, String)>,
+    flags: &[String],
+    is_java: bool,
+) -> (BTreeMap<String, String>, BTreeSet<String>) {
+    let (mut settings, mut others) = (BTreeMap::new(), BTreeSet::new());
+    for flag in flags {
+        let (name, value) = flag.split_once('=').unwrap_or((flag, ""));
+        match name.strip_prefix("-D").map(key_of_property) {
+            Some(Some(key)) => drop(settings.insert(key.to_owned(), value.to_owned())),
+            Some(None) => drop(others.insert(name.to_owned())),
+            None => others.extend(name.starts_with("-javaagent:").then(|| name.to_owned())),
+        }
+    }
+    for (key, value) in lines {
+        let key = key.strip_prefix("zookeeper.").filter(|_| !is_java).unwrap_or(&key);
+        // Apache ZooKeeper turns a line into a property with the prefix, which replaces the flag.
+        let is_bare = is_java && key_of_property(key).is_some();
+        if !(is_bare && settings.contains_key(key)) {
+            settings.insert(key.to_owned(), value);
+        }
+    }
+    (settings, others)
+}
