@@ -9,7 +9,7 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::persisted_state;
-use crate::model::reasons::Reason;
+use crate::model::reasons::{Property, Reason};
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
@@ -46,8 +46,6 @@ const FROM_TIE_BREAKER: Policy = Policy {
     stable_period: Duration::ZERO,
     backoff_seconds_min: 15,
 };
-/// The waits that can last for days, during which the servers do not change.
-const LONG_WAITS: [Reason; 2] = [Reason::NodeCordoned, Reason::WaitingForWindow];
 /// The limit of the delay, which doubles with each transfer. Older transfers are ignored.
 const BACKOFF_SECONDS_MAX: i64 = 86_400;
 
@@ -62,7 +60,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     }
     let is_steady = is_free
         && site_gate::rolling_site(context).is_none()
-        && builder.waits.iter().all(|wait| LONG_WAITS.contains(&wait.reason))
+        && builder.waits.iter().all(|wait| wait.reason.is(Property::Steady))
         && rollout.phase.is_at_rest()
         && *context.membership == Membership::InSync
         && leader_view.synced == leader_view.voters
@@ -98,8 +96,7 @@ fn plan_requested(
         return plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder);
     };
     let permit = rollout.gate(context).permit(Disruption::RequestedTransfer, next);
-    let (version, next, pod) = (leader_view.version, next.member.id, pod.to_owned());
-    let transfer = |permit| LeaderTransfer { leader, version, next, pod, permit };
+    let transfer = |permit| LeaderTransfer::new(permit, leader, leader_view.version);
     builder.steps.extend(permit.map(transfer).map(Step::TransferLeadership));
 }
 
@@ -159,8 +156,11 @@ fn plan_preferred(
     table.leader_moved = Some(LeaderMoved { at: Time(context.now), pause_seconds });
     let purpose = format!("record the leadership transfer to server {}", next.member.id);
     builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
-    let (version, next, pod) = (leader_view.version, next.member.id, pod.clone());
-    builder.step(Step::TransferLeadership(LeaderTransfer { leader, version, next, pod, permit }));
+    builder.step(Step::TransferLeadership(LeaderTransfer::new(
+        permit,
+        leader,
+        leader_view.version,
+    )));
 }
 
 /// Returns an in-sync voter that should lead instead. Only the leader's own site moves leadership.
