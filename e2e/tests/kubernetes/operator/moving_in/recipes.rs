@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::layouts::{self, Layout, PASSWORD, PINOT, PULSAR, SIGNOZ, SOLR};
 use crate::application::{self, Endpoint, LEDGER, LOCKS, Tree, Writer};
 use crate::common::{volume, with_operator};
-use crate::plugin::Plugin;
+use crate::plugin::{CONFLICT, Plugin};
 
 /// More than the default of `jute.maxbuffer`.
 const LARGE_BYTES: usize = 2_000_000;
@@ -181,6 +181,24 @@ fn way_back_before_any_write_finds_the_files_of_the_source_unchanged() {
         ensure!(files()? == before, "the files have changed:\n{before}\n{}", files()?);
         it.run(std::slice::from_ref(start))?;
         SIGNOZ.wait_until_ready(kubectl)?;
+        it.ensure_served_by(false, &[])?;
+        // A second attempt would start with the old copy, and lose the source's later writes.
+        let (_, refusal) = it.plugin.expect(CONFLICT, &format!("move-in {}", SIGNOZ.name))?;
+        ensure!(refusal.contains("the PVC data-signoz-zookeeper-zab-"), "{refusal}");
+        it.plugin.run(&format!("move-in {} --ensemble second", SIGNOZ.name)).map(drop)
+    });
+}
+
+#[test]
+#[ignore = "takes minutes; run by `make test-long`"]
+fn way_back_before_the_promotion_keeps_the_writes_through_the_standby() {
+    with_operator("move-back-standby", |fixture| {
+        let mut it = Move::prepare(fixture.kubectl, &PULSAR, &json!({}))?;
+        let stop = it.steps.iter().position(|it| it.ends_with("--replicas=0"));
+        it.run(&it.steps[..stop.context("no stop")?])?;
+        create(&it.address, "/through-standby", b"", &[Acl::OPEN])?;
+        it.tree = it.address.read("/")?;
+        it.run(&it.way_back)?;
         it.ensure_served_by(false, &[])
     });
 }

@@ -47,6 +47,7 @@ pub(super) struct Server {
     /// The value of `-Xmx`.
     pub(super) heap: Option<String>,
     pub(super) resident_bytes: i128,
+    pub(super) user: i128,
     pub(super) id: Option<String>,
     /// The real paths of `version-2` in `dataDir` and in `dataLogDir`.
     pub(super) directories: [String; 2],
@@ -106,7 +107,7 @@ impl Server {
         }
         let id = text(FILE, &[pid, &format!("{data}/myid")]).await.ok();
         let status = text(FILE, &[pid, &format!("/proc/{pid}/status")]).await?;
-        let resident = status.split("VmRSS:").nth(1).and_then(|it| it.split_whitespace().next());
+        let number = |label| status.split(label).nth(1)?.split_whitespace().next()?.parse().ok();
         let jaas = match get(JAAS_KEY) {
             Some(path) => text(FILE, &[pid, jaas_path(path)]).await.ok(),
             None => None,
@@ -115,7 +116,8 @@ impl Server {
             pod: pod.clone(),
             container: container.clone(),
             heap: flags.iter().rev().find_map(|it| it.strip_prefix("-Xmx")).map(str::to_owned),
-            resident_bytes: resident.and_then(|it| it.parse::<i128>().ok()).unwrap_or(0) << 10,
+            resident_bytes: number("VmRSS:").unwrap_or(0) << 10,
+            user: number("Uid:").unwrap_or(0),
             id: id.map(|id| id.trim().to_owned()),
             environment,
             settings,

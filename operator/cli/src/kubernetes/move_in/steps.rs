@@ -107,7 +107,9 @@ impl Writer<'_> {
                 "create secret generic {}-jaas --from-file={JAAS_FILE}=/dev/stdin",
                 self.ensemble
             );
-            commands.push(format!("{read} | {}", kubectl.run(create)));
+            let create = kubectl.run(format!("{create} --dry-run=client -o json"));
+            commands
+                .push(format!("{read} | {create} | {}", kubectl.run("apply --server-side -f -")));
         }
         if self.manifest.is_standby && spec["networkPolicy"].is_object() {
             let servers = items(&spec["bootstrap"]["fromZooKeeper"]["servers"]);

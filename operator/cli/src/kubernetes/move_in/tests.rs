@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
+use planner::crd::spec::ZabClusterSpec;
 use serde_json::{Value, json};
 
 use super::script::Kubectl;
@@ -70,7 +71,9 @@ impl Layout {
                 (server::ENVIRONMENT, ["7"]) => self.environment.to_owned(),
                 (server::REAL_PATH, ["7", path]) => format!("{path}\n"),
                 (server::FILE, ["7", "/zoo.cfg"]) => self.config.clone(),
-                (server::FILE, ["7", "/proc/7/status"]) => "VmRSS:\t 150000 kB\n".to_owned(),
+                (server::FILE, ["7", "/proc/7/status"]) => {
+                    "Uid:\t1000\nVmRSS:\t 150000 kB\n".to_owned()
+                }
                 (server::FILE, ["7", path]) if path.ends_with("/myid") => format!("{id}\n"),
                 _ => self.files.iter().find(|it| it.0 == arguments[1]).context("no file")?.1.into(),
             };
@@ -132,10 +135,20 @@ fn policy(rules: &Value) -> Value {
 fn output(source: &Source, without: &[String]) -> Result<String> {
     let manifest = manifest::build(source, None, without)?;
     let (steps, back) = steps::build(source, &manifest, Kubectl { namespace: "shop", options: "" });
+    let spec = &manifest.object["spec"];
+    assert_known(spec, &json!(serde_json::from_value::<ZabClusterSpec>(spec.clone())?));
     let yaml = serde_saphyr::to_string(&manifest.object)?;
     let text = format!("{yaml}---\n{}", instructions(&manifest, &steps, &back));
     assert!(!text.contains(PASSWORD), "{text}");
     Ok(text)
+}
+
+/// Checks that the CRD has each field of `printed`.
+fn assert_known(printed: &Value, parsed: &Value) {
+    match printed.as_object() {
+        Some(fields) => fields.iter().for_each(|(name, it)| assert_known(it, &parsed[name])),
+        None => assert_eq!(printed, parsed),
+    }
 }
 
 fn spec(source: &Source) -> Value {
