@@ -1,7 +1,7 @@
 //! `move-in`: prints the manifest and the steps that replace a ZooKeeper on Kubernetes, the source.
 //!
-//! It changes nothing, because Helm, GitOps tools and other operators own the source, and would undo
-//! a change. Only `read` and `server` do I/O.
+//! It changes nothing, because Helm, GitOps tools and other operators own the source, and would
+//! undo a change. Only `read` and `server` do I/O.
 
 mod script;
 mod server;
@@ -59,7 +59,8 @@ pub(super) async fn run(
     let (steps, way_back) = steps::build(&source, &manifest, kubectl);
     if console.is_json() {
         return console.json(&json!({
-            "manifest": manifest.object, "notCarriedOver": Vec::from_iter(manifest.left.values().flatten()),
+            "manifest": manifest.object,
+            "notCarriedOver": Vec::from_iter(manifest.left.values().flatten()),
             "warnings": manifest.warnings, "steps": steps, "wayBack": way_back,
         }));
     }

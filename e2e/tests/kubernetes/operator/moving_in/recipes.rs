@@ -1,7 +1,7 @@
 //! Runs `kubectl zab move-in`, and then every command that it prints, word for word.
 
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, CreateMode, Id, permission};
@@ -18,6 +18,8 @@ use crate::plugin::{CONFLICT, Plugin};
 
 /// More than the default of `jute.maxbuffer`.
 const LARGE_BYTES: usize = 2_000_000;
+/// A common session timeout. A source that has lost its majority takes longer to recover.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A source with data, and the commands that move it.
 struct Move<'a> {
@@ -90,7 +92,9 @@ impl<'a> Move<'a> {
         self.run(&self.steps)?;
         writer.wait_for_writes(10)?;
         writer.ensure_no_write_is_lost(&self.address)?;
-        eprintln!("{}: writes and longest pause: {:?}", self.layout.name, writer.outcome());
+        let (writes, pause) = writer.outcome();
+        eprintln!("{}: {writes} writes, longest pause {pause:?}", self.layout.name);
+        ensure!(pause < PAUSE_MAX, "the writes paused for {pause:?}");
         writer.release_lock(&self.address)?;
         self.ensure_served_by(true, &[LEDGER, LOCKS])
     }

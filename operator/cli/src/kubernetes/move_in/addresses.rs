@@ -96,7 +96,10 @@ impl<'a> Addresses<'a> {
         target: Option<&Value>,
         unready: bool,
     ) -> String {
-        let set = |path: &str, value: &Value| json!({ "op": "add", "path": format!("/spec/{path}"), "value": value });
+        let set = |path: &str, value: &Value| {
+            let path = format!("/spec/{path}");
+            json!({ "op": "add", "path": path, "value": value })
+        };
         let mut patch =
             vec![set("selector", selector), set("publishNotReadyAddresses", &json!(unready))];
         let changed = self.client_ports(service).filter(|(_, own)| **own != ports::CLIENT);
@@ -117,6 +120,7 @@ impl<'a> Addresses<'a> {
             |pod| json!({ "hostname": pod, "addresses": ["$ip"], "conditions": { "ready": true } });
         let port =
             self.client_ports(service).next().map(|(index, _)| &service["spec"]["ports"][index]);
+        let port = port.map_or("client", |it| text(&it["name"]));
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
             "metadata": {
@@ -124,7 +128,7 @@ impl<'a> Addresses<'a> {
                 "labels": { "kubernetes.io/service-name": headless },
             },
             "addressType": service["spec"]["ipFamilies"][0].as_str().unwrap_or("IPv4"),
-            "ports": [{ "name": port.map_or("client", |it| text(&it["name"])), "port": ports::CLIENT }],
+            "ports": [{ "name": port, "port": ports::CLIENT }],
             "endpoints": Vec::from_iter(self.source.pods().into_iter().map(endpoint)),
         });
         let get = format!(

@@ -93,6 +93,10 @@ pub(super) fn from_volume(source: &Source) -> Result<Value> {
     if log.claim != data.claim || log.path != data.path {
         fields["logPath"] = json!(log.path);
     }
+    // Its files still name the earlier members, but it now acknowledges writes alone.
+    if server.has_epoch {
+        fields["acceptEnsembleMember"] = json!(true);
+    }
     // The operator cannot see a user that only the image or its script chooses.
     let is_declared = |spec: &Value| spec["securityContext"]["runAsUser"].as_u64().unwrap_or(0) > 0;
     if server.user != 0 && !is_declared(&server.container) && !is_declared(&server.pod["spec"]) {

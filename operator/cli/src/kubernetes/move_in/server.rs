@@ -48,6 +48,8 @@ pub(super) struct Server {
     pub(super) heap: Option<String>,
     pub(super) resident_bytes: i128,
     pub(super) user: i128,
+    /// Whether the server is or once was a member of an ensemble.
+    pub(super) has_epoch: bool,
     pub(super) id: Option<String>,
     /// The real paths of `version-2` in `dataDir` and in `dataLogDir`.
     pub(super) directories: [String; 2],
@@ -106,6 +108,8 @@ impl Server {
             *directory = path.trim_end().to_owned();
         }
         let id = text(FILE, &[pid, &format!("{data}/myid")]).await.ok();
+        let has_epoch =
+            text(FILE, &[pid, &format!("{}/currentEpoch", directories[0])]).await.is_ok();
         let status = text(FILE, &[pid, &format!("/proc/{pid}/status")]).await?;
         let number = |label| status.split(label).nth(1)?.split_whitespace().next()?.parse().ok();
         let jaas = match get(JAAS_KEY) {
@@ -119,6 +123,7 @@ impl Server {
             resident_bytes: number("VmRSS:").unwrap_or(0) << 10,
             user: number("Uid:").unwrap_or(0),
             id: id.map(|id| id.trim().to_owned()),
+            has_epoch,
             environment,
             settings,
             other_flags,

@@ -14,6 +14,9 @@ use super::source::{Source, items, name, text};
 
 /// The file in which the steps expect the manifest.
 const FILE: &str = "zab.yaml";
+/// The pause between the restarts of the source's pods. Their probes succeed before they have
+/// joined, and DNS may have a pod's old address for 30 s.
+const RESTART_PAUSE_SECONDS: u32 = 60;
 /// Where the charts and operators that most often run ZooKeeper have the address of another one.
 const VALUES: [(&str, &str); 5] = [
     ("solr", "spec.zookeeperRef.connectionInfo of the SolrCloud"),
@@ -116,13 +119,15 @@ impl Writer<'_> {
             let numbers =
                 servers.flat_map(|it| [it["quorumPort"].as_u64(), it["electionPort"].as_u64()]);
             let ports = std::collections::BTreeSet::from_iter(numbers).into_iter();
-            let from = json!({ "podSelector": { "matchLabels": { names::ENSEMBLE_LABEL: self.ensemble } } });
+            let ports = Vec::from_iter(ports.map(|it| json!({ "port": it })));
+            let labels = json!({ names::ENSEMBLE_LABEL: self.ensemble });
+            let from = json!({ "podSelector": { "matchLabels": labels } });
             commands.push(kubectl.apply(&json!({
                 "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
                 "metadata": { "name": format!("{}-source", self.ensemble) },
                 "spec": {
                     "podSelector": self.source.set["spec"]["selector"],
-                    "ingress": [{ "from": [from], "ports": Vec::from_iter(ports.map(|it| json!({ "port": it }))) }],
+                    "ingress": [{ "from": [from], "ports": ports }],
                 },
             })));
         }
@@ -143,8 +148,8 @@ impl Writer<'_> {
     }
 
     fn copy(&self) -> Vec<Step> {
-        let stop = "Stop the source. The applications are without ZooKeeper until their address leads to \
-                    the new ensemble, and their sessions end.";
+        let stop = "Stop the source. The applications are without ZooKeeper until their address \
+                    leads to the new ensemble, and their sessions end.";
         let stop = Step::new(stop, [self.scale(0), self.wait_until_ready()]);
         [stop].into_iter().chain(self.redirect(false)).collect()
     }
@@ -162,6 +167,9 @@ impl Writer<'_> {
         let strategy = &source.set["spec"]["updateStrategy"];
         let rolls = strategy["type"] != "OnDelete"
             && strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0) == 0;
+        let voters = items(&self.manifest.object["spec"]["bootstrap"]["fromZooKeeper"]["servers"]);
+        let keeps_majority = voters.count() >= 3 && source.servers.len() == source.pods().len();
+        let pause = json!({ "spec": { "minReadySeconds": RESTART_PAUSE_SECONDS } });
         let mut steps = Vec::from_iter(self.redirect(true));
         let direct = format!(
             "Move all clients off the source, because a write that goes directly to it can be lost \
@@ -172,12 +180,15 @@ impl Writer<'_> {
                 text(&source.set["spec"]["serviceName"])
             ))
         );
-        steps.push(match is_durable && rolls && !self.addresses.services.is_empty() {
+        let has_services = !self.addresses.services.is_empty();
+        steps.push(match is_durable && rolls && keeps_majority && has_services {
             true => Step::new(
                 format!(
-                    "{direct} This restart moves the clients of the Services, with their sessions."
+                    "{direct} A slow rolling restart moves the clients of the Services, with \
+                     their sessions."
                 ),
                 [
+                    kubectl.patch(&format!("statefulset/{set}"), &pause),
                     kubectl.run(format!("rollout restart statefulset/{set}")),
                     kubectl.run(format!("rollout status statefulset/{set} --timeout=15m")),
                     self.wait_until_ready(),
@@ -199,7 +210,10 @@ impl Writer<'_> {
             self.wait_until_ready(),
         ];
         steps.push(Step::new(
-            format!("Promote the standby. It refuses until the source has stopped. Clients pause for a few seconds.{erased}"),
+            format!(
+                "Promote the standby. It refuses until the source has stopped. Clients pause for \
+                 a few seconds.{erased}"
+            ),
             commands.into_iter().chain(self.addresses.redirect(false)),
         ));
         steps
@@ -241,8 +255,8 @@ impl Writer<'_> {
             ),
             false => Step::new(
                 format!(
-                    "Until an application has written to the new ensemble, run these, and restart the \
-                     applications that have connected to it. {later}"
+                    "Until an application has written to the new ensemble, run these, and restart \
+                     the applications that have connected to it. {later}"
                 ),
                 [delete].into_iter().chain(restore).chain([start]),
             ),

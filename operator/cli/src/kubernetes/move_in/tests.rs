@@ -188,7 +188,9 @@ fn standalone_server_of_bitnami_with_sasl_and_argo_cd() {
 #[test]
 fn standalone_server_of_pinot_with_two_claims_that_scaling_deletes() {
     let config = "dataLogDir=/datalog\nserver.1=zk-0.zk-headless:2888:3888;2181\n";
-    let mounts = json!([{ "name": "data", "mountPath": "/data" }, { "name": "log", "mountPath": "/datalog" }]);
+    let mounts = json!([
+        { "name": "data", "mountPath": "/data" }, { "name": "log", "mountPath": "/datalog" },
+    ]);
     let mut source = Layout { mounts, ..Layout::new(config, "-Djute.maxbuffer=4000000") }.source();
     source.set["metadata"]["annotations"] = json!({ "meta.helm.sh/release-name": "pinot" });
     source.set["metadata"]["labels"] = json!({
@@ -224,6 +226,16 @@ fn ensemble_without_claims_on_another_port_is_not_restarted() {
     source.services[0]["spec"]["ports"][0]["targetPort"] = json!(2000);
     source.servers.pop();
     assert_golden("empty_dir", &source);
+}
+
+#[test]
+fn ensemble_is_restarted_only_if_it_keeps_its_majority() {
+    let restarts = |source: &Source| output(source, &[]).unwrap().contains("rollout restart");
+    let mut source = Layout::new(THREE, "").source();
+    assert!(restarts(&source));
+    source.servers.pop();
+    assert!(!restarts(&source));
+    assert!(!restarts(&Layout::new("standaloneEnabled=false\nserver.1=zk-0:1:2", "").source()));
 }
 
 #[test]
@@ -352,6 +364,9 @@ fn members_decide_the_way_and_the_ids() {
     let observed = &bootstrap(&format!("{THREE}server.101=other:1:2:observer"))["fromZooKeeper"];
     assert_eq!(observed["servers"].as_array().unwrap().len(), 3);
     assert_eq!(observed["firstServerId"], 112);
+    let shrunk =
+        Layout { files: vec![("/data/version-2/currentEpoch", "3")], ..Layout::new("", "") };
+    assert_eq!(spec(&shrunk.source())["bootstrap"]["fromVolume"]["acceptEnsembleMember"], true);
     let outside = Layout { replicas: 1, ..Layout::new(THREE, "") };
     assert!(refusal(&outside.source()).contains("voters outside zk"));
     let separate = Layout { replicas: 2, ..Layout::new("", "") };
