@@ -92,7 +92,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     release_images) needs=(lab make skopeo docker-registry podman dpkg curl unzip zstd) ;;
     vm) needs=(root namespaces go make dpkg curl unzip zstd "${vm_packages[@]%=*}") ;;
     oldest_kubernetes) needs=(lab micromamba) ;;
-    scripts) needs=(go python3 python3-venv shellcheck-0.11) ;;
+    scripts) needs=(go npm python3 python3-venv shellcheck-0.11) ;;
     interop_short) needs=(Linux javac mvn python3 python3-venv python3-dev g++ krb5-config) ;;
     chart) needs=(go jq python3 promtool) ;;
     helm4 | integrations) needs=(lab micromamba jq) ;;
@@ -261,12 +261,14 @@ stage_format() { # rustfmt
     cargo fmt --all --check
   fi
 }
-stage_scripts() { # lint the shell, Python and Go code and the GitHub workflow
+stage_scripts() { # lint the shell, Python, JavaScript and Go code and the GitHub workflow
   { git grep --untracked -lE '^#!/(usr/bin/env |bin/)(ba)?sh$' -- ':!*.*'; git ls-files '*.sh'; } | sort -u |
     xargs e2e/tool shellcheck --external-sources .ci/run
   e2e/tool actionlint -shellcheck 'e2e/tool shellcheck'
   e2e/tool ruff check --no-cache .
   e2e/tool mypy --strict --cache-dir "$target/mypy" e2e/monitoring
+  e2e/tool biome lint --error-on-warnings
+  e2e/tool tsc
   go -C e2e/lab/tools vet ./...
   go -C e2e/lab/policies vet ./...
   go -C e2e/porcupine vet ./...

@@ -10,6 +10,7 @@ mod abuse;
 mod admin_server;
 mod auth_providers;
 mod backup;
+mod browser;
 mod catching_up;
 mod clickhouse;
 mod client_tls;
@@ -50,6 +51,7 @@ mod stalled_disk;
 mod standby;
 mod status_page;
 mod test_fixtures;
+mod ui;
 mod zkcli;
 
 mod sasl_clients;

@@ -1,7 +1,5 @@
 //! The status page in headless Chromium, on real servers.
 
-mod browser;
-
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -15,7 +13,7 @@ use e2e::scratch::free_port;
 use e2e::wait::poll_for;
 use serde_json::Value;
 
-use self::browser::{Browser, TIMEOUT};
+use crate::browser::{Browser, TIMEOUT};
 
 const DESKTOP: (u32, u32) = (1000, 745);
 const PHONE: (u32, u32) = (360, 1000);
@@ -35,36 +33,37 @@ fn page_follows_the_ensemble_without_a_reload() {
     let others: Vec<u8> = ensemble.ids().filter(|id| *id != leader).collect();
 
     open(&mut browser, ensemble.running(leader).unwrap()).unwrap();
-    wait_for_text(&mut browser, "#condition", "Serving This server leads. Voters in sync: 3 of 3.")
+    browser
+        .wait_for_text("#condition", "Serving This server leads. Voters in sync: 3 of 3.")
         .unwrap();
     wait_for_member(&mut browser, others[0], "Follower In sync 0").unwrap();
     check_traffic(&mut browser, &ensemble, leader).unwrap();
 
     let watched = others[0];
     open(&mut browser, ensemble.running(watched).unwrap()).unwrap();
-    wait_for_text(&mut browser, "#condition", &format!("follows server {leader}.")).unwrap();
+    browser.wait_for_text("#condition", &format!("follows server {leader}.")).unwrap();
     wait_for_member(&mut browser, leader, "Leader Connected").unwrap();
     wait_for_member(&mut browser, watched, "Follower In sync 0").unwrap();
-    wait_for_text(&mut browser, "#since", "Since ").unwrap();
+    browser.wait_for_text("#since", "Since ").unwrap();
     browser.evaluate("window.notReloaded = true").unwrap();
 
     ensemble.kill(leader).unwrap();
     let new_leader = ensemble.wait_until_new_leader(&others).unwrap();
     wait_for_member(&mut browser, new_leader, "Leader").unwrap();
     wait_for_member(&mut browser, leader, "Follower Not connected").unwrap();
-    wait_for_text(&mut browser, "#title", "Degraded").unwrap();
+    browser.wait_for_text("#title", "Degraded").unwrap();
     let failover = format!("Server {new_leader} took over from server {leader}. The connection");
-    wait_for_text(&mut browser, "#failover", &failover).unwrap();
+    browser.wait_for_text("#failover", &failover).unwrap();
 
     ensemble.kill(others[1]).unwrap();
-    wait_for_text(&mut browser, "#condition", "No quorum Clients cannot connect").unwrap();
+    browser.wait_for_text("#condition", "No quorum Clients cannot connect").unwrap();
 
     // A paused server still accepts connections, so only a timeout can detect it.
     ensemble.running(watched).unwrap().pause().unwrap();
-    wait_for_text(&mut browser, "#condition", "Not answering The request timed out").unwrap();
-    wait_for_text(&mut browser, "main.stale", "Members").unwrap();
+    browser.wait_for_text("#condition", "Not answering The request timed out").unwrap();
+    browser.wait_for_text("main.stale", "Members").unwrap();
     ensemble.running(watched).unwrap().resume().unwrap();
-    wait_for_text(&mut browser, "main:not(.stale)", "Not serving").unwrap();
+    browser.wait_for_text("main:not(.stale)", "Not serving").unwrap();
     assert_eq!(browser.evaluate("window.notReloaded").unwrap(), true);
 
     check_unusual_host_name(&mut browser).unwrap();
@@ -105,10 +104,10 @@ fn check_traffic(browser: &mut Browser, ensemble: &Ensemble, id: u8) -> Result<(
     let path = format!("/{PRIVATE}");
     clients.wait(client.create(&path, PRIVATE.as_bytes(), &[Acl::OPEN], CreateMode::Persistent))?;
     clients.wait(client.get_data(&path, Watch::Set))?;
-    wait_for_text(browser, ".totals", "Connections here 1 Watches here 1")?;
-    wait_for_text(browser, "#resources", "iB free of")?;
+    browser.wait_for_text(".totals", "Connections here 1 Watches here 1")?;
+    browser.wait_for_text("#resources", "iB free of")?;
     for row in 1..=4 {
-        wait_for_text(browser, &format!("#latencies tr:nth-child({row}) .p99"), "s")?;
+        browser.wait_for_text(&format!("#latencies tr:nth-child({row}) .p99"), "s")?;
     }
     ensure!(browser.evaluate("Number(document.getElementById('sessions').innerText) > 0")? == true);
     let fetch = || ensemble.running(id)?.http_get("/status-page.json").map(Some);
@@ -148,7 +147,7 @@ fn check_unusual_host_name(browser: &mut Browser) -> Result<()> {
     }
     ensure!(backgrounds[0] != backgrounds[1], "the page ignores the color scheme");
     ensemble.kill(1)?;
-    wait_for_text(browser, "#condition", "Not answering The connection failed")
+    browser.wait_for_text("#condition", "Not answering The connection failed")
 }
 
 fn open(browser: &mut Browser, server: &Server) -> Result<()> {
@@ -157,16 +156,5 @@ fn open(browser: &mut Browser, server: &Server) -> Result<()> {
 }
 
 fn wait_for_member(browser: &mut Browser, id: u8, expected: &str) -> Result<()> {
-    wait_for_text(browser, &format!("#members tr:nth-child({id})"), expected)
-}
-
-/// Waits until the visible text of an element contains `expected`. Any whitespace equals a space.
-fn wait_for_text(browser: &mut Browser, selector: &str, expected: &str) -> Result<()> {
-    let read = format!("document.querySelector({selector:?})?.innerText.replace(/\\s+/g, ' ')");
-    poll_for(TIMEOUT, &format!("{expected:?} in {selector}"), || {
-        let text = browser.evaluate(&read)?;
-        let is_there = text.as_str().is_some_and(|text| text.contains(expected));
-        ensure!(is_there, "the text is {text}; problems: {:?}", browser.problems);
-        Ok(Some(()))
-    })
+    browser.wait_for_text(&format!("#members tr:nth-child({id})"), expected)
 }

@@ -4,7 +4,7 @@ use clap::{CommandFactory, Subcommand};
 
 use crate::{
     backup, clients, completion, connection, data, files, kubernetes, proxy, restore, shell,
-    standby,
+    standby, ui,
 };
 
 /// Reads and changes znodes, takes and restores backups, inspects a server's files, and operates
@@ -29,6 +29,8 @@ pub(crate) enum Command {
     Data(data::Command),
     /// Run zkCli's commands, from a terminal or from standard input
     Shell(shell::Command),
+    /// Browse the znodes in a web browser
+    Ui(ui::Command),
     #[command(flatten)]
     Clients(clients::Command),
     /// Keep an application's connections open while the servers restart
@@ -58,7 +60,7 @@ pub(crate) fn definition(name: &'static str) -> clap::Command {
     }
     definition.build();
     definition.mut_subcommands(|command| match command.get_name() {
-        "shell" | "proxy" | "restore" => command,
+        "shell" | "ui" | "proxy" | "restore" => command,
         name if data::Command::has_subcommand(name) => command,
         name if clients::Command::has_subcommand(name) => command,
         "backup" => command.mut_subcommands(|command| match command.get_name() {

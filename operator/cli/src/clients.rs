@@ -6,7 +6,7 @@ mod paths;
 mod growth;
 
 mod load;
-mod servers;
+pub(crate) mod servers;
 
 mod history;
 mod rebalance;

@@ -12,6 +12,7 @@ mod subtree;
 
 pub(crate) mod acl;
 pub(crate) mod delete;
+pub(crate) mod find;
 pub(crate) mod list;
 pub(crate) mod read;
 pub(crate) mod usage;
@@ -22,7 +23,7 @@ pub(crate) mod import_source;
 
 mod export_file;
 
-mod export;
+pub(crate) mod export;
 mod import_acl;
 
 mod import_plan;
@@ -45,6 +46,8 @@ pub(crate) enum Command {
     Ls(list::List),
     /// Draw a subtree
     Tree(list::Tree),
+    /// Search a subtree by name, data, age or size
+    Find(find::Find),
     /// Print the data of a znode
     Get(read::Get),
     /// Replace the data of a znode
@@ -73,6 +76,7 @@ pub(crate) async fn run(command: &Command, context: Context<'_>, events: Events)
     match command {
         Command::Ls(command) => command.run(context).await,
         Command::Tree(command) => command.run(context).await,
+        Command::Find(command) => command.run(context).await,
         Command::Get(command) => command.run(context).await,
         Command::Set(command) => command.run(context).await,
         Command::Create(command) => command.run(context).await,

@@ -10,7 +10,7 @@ pub(crate) struct Login {
 }
 
 /// Everything that is needed to open a session.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Endpoint {
     /// The servers, as `host:port`.
     pub(crate) servers: Vec<String>,

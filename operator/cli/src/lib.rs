@@ -29,6 +29,7 @@ mod clients;
 mod proxy;
 mod restore;
 mod standby;
+mod ui;
 
 mod arguments;
 mod run;

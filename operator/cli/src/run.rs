@@ -99,6 +99,7 @@ fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
             let (endpoint, settings) = invocation.locate(&runtime)?;
             shell::run(&command, endpoint, settings, &runtime, console)
         }
+        Command::Ui(command) => command.run(invocation),
         Command::Clients(command) => clients::run(&command, invocation),
         Command::Proxy(command) => command.run(invocation),
         Command::Backup(command) => backup::run(command, invocation),

@@ -93,6 +93,12 @@ impl Session {
         }
     }
 
+    /// Whether the data of `path` is the password verifier of a stored user.
+    pub(crate) fn holds_verifier(&self, path: &str) -> bool {
+        let absolute = self.absolute(path);
+        absolute.strip_prefix(tree::path::USERS).is_some_and(|rest| rest.starts_with('/'))
+    }
+
     /// Returns the path that the user knows.
     pub(crate) fn relative<'a>(&self, path: &'a str) -> &'a str {
         relative(&self.chroot, path)
@@ -100,10 +106,19 @@ impl Session {
 
     /// Returns the names of the children in order, and the znode's Stat.
     pub(crate) async fn children(&self, path: &str) -> client::Result<(Vec<String>, Stat)> {
+        self.children_as(path, |names| names.into_iter().map(str::to_owned).collect()).await
+    }
+
+    /// Like [`Self::children`], but lets `keep` choose how to hold the names.
+    pub(crate) async fn children_as<T>(
+        &self,
+        path: &str,
+        keep: impl FnOnce(Vec<&str>) -> T,
+    ) -> client::Result<(T, Stat)> {
         let body = self.read_znode(OpCode::GetChildren2, path).await?;
         let GetChildren2Response { mut children, stat } = Decode::decode_all(&body)?;
         children.sort_unstable();
-        Ok((children.into_iter().map(str::to_owned).collect(), stat))
+        Ok((keep(children), stat))
     }
 
     pub(crate) async fn stat(&self, path: &str) -> client::Result<Stat> {

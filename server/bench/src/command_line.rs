@@ -121,7 +121,7 @@ struct CompareOptions {
     /// Path of the zab-server binary.
     #[arg(long, default_value = "target/release/zab-server")]
     server: PathBuf,
-    /// Path of the zab binary, for the part proxy.
+    /// Path of the zab binary, for the parts proxy and find.
     #[arg(long, default_value = "target/release-quick/zab")]
     cli: PathBuf,
     /// An earlier zab-server binary. It runs every part too, and its figures are printed.

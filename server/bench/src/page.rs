@@ -62,6 +62,7 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         sections::load_gen(results),
         sections::fan_out(results),
         sections::proxy(results),
+        sections::find(results),
         sections::etcd(results),
     ];
     Ok(Page { markdown: markdown.concat(), plots: files })

@@ -9,6 +9,7 @@ mod warm;
 
 pub mod etcd;
 pub mod fan_out;
+pub mod find;
 pub mod join;
 pub mod limit;
 pub mod load_gen;

@@ -17,9 +17,9 @@ use crate::parts::large_tree::LargeTree;
 use crate::parts::limit::Limit;
 use crate::parts::load_gen::LoadGen;
 use crate::parts::memory::{Growth, Item};
-use crate::parts::proxy;
 use crate::parts::restart::Restarts;
 use crate::parts::stability::{Disturbance, Stability};
+use crate::parts::{find, proxy};
 
 /// A part of the benchmark that can run alone.
 #[derive(
@@ -53,11 +53,13 @@ pub enum Part {
     Etcd,
     /// The latency, throughput and memory of `zab proxy`.
     Proxy,
+    /// The time and memory of `zab find`, and the latency of other clients meanwhile.
+    Find,
 }
 
 impl Part {
     /// The parts that run by default. The page shows only these.
-    pub const DEFAULT: [Self; 11] = [
+    pub const DEFAULT: [Self; 12] = [
         Self::Throughput,
         Self::Limit,
         Self::JavaClient,
@@ -69,6 +71,7 @@ impl Part {
         Self::FanOut,
         Self::Etcd,
         Self::Proxy,
+        Self::Find,
     ];
 }
 
@@ -116,6 +119,7 @@ pub struct Results {
     pub limit: Option<Limit>,
     pub etcd: Option<Etcd>,
     pub proxy: Vec<proxy::Round>,
+    pub find: Vec<find::Search>,
     pub load_gen: ByServer<LoadGen>,
     pub java_client: ByServer<Vec<ClientRun>>,
     pub join: ByServer<Vec<Join>>,

@@ -14,7 +14,9 @@ use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
 use crate::parts::stability::{self, Disturbance};
 use crate::parts::tool::Unavailable;
-use crate::parts::{etcd, fan_out, java_client, join, large_tree, limit, load_gen, proxy, restart};
+use crate::parts::{
+    etcd, fan_out, find, java_client, join, large_tree, limit, load_gen, proxy, restart,
+};
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
 
@@ -33,7 +35,7 @@ pub struct Sizes {
         default_value = "stopped,killed,hung,freezes,killed-behind-proxy,hung-behind-proxy"
     )]
     faults: Vec<Fault>,
-    /// Number of znodes for memory, restart and join. 0 skips those measurements.
+    /// Number of znodes for memory, restart, join and find. 0 skips those measurements.
     #[arg(long, default_value_t = 1_000_000)]
     znodes: u32,
     /// Number of idle sessions for memory. 0 skips that measurement.
@@ -118,7 +120,7 @@ impl Suite {
                 }
             }
             Part::Memory => self.memory(results),
-            Part::Restart | Part::Join if sizes.znodes == 0 => {}
+            Part::Restart | Part::Join | Part::Find if sizes.znodes == 0 => {}
             Part::Join => {
                 self.each("Join", &self.kinds, &mut results.join, missing, |kind, path| {
                     join::measure(kind, path, sizes.znodes, measured, self.sizes.trials.into())
@@ -161,6 +163,7 @@ impl Suite {
                 });
             }
             Part::Proxy => self.proxy(&zab, results),
+            Part::Find => self.find(&zab, results),
             Part::LargeTree => self.large_tree(&zab, warm_up, 4 * long, results),
         }
     }
@@ -193,6 +196,14 @@ impl Suite {
         let rounds = self
             .in_directory("Proxy", |path| proxy::measure(zab, &self.cli, path, rounds, measured));
         results.proxy = record("Proxy", rounds, &mut results.missing).unwrap_or_default();
+    }
+
+    fn find(&self, zab: &Kind, results: &mut Results) {
+        let Comparison { rounds, measured, .. } = self.comparison;
+        let searches = self.in_directory("Find", |path| {
+            find::measure(zab, &self.cli, path, self.sizes.znodes, rounds, measured)
+        });
+        results.find = record("Find", searches, &mut results.missing).unwrap_or_default();
     }
 
     fn failover(&self, results: &mut Results) {

@@ -12,9 +12,10 @@ use membership::HostPort;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
+use crate::endpoint::Endpoint;
 use crate::exit::Code;
 use crate::invocation::Invocation;
-use crate::kubernetes::{ClientPod, Cluster};
+use crate::kubernetes::{self, ClientPod, Cluster};
 
 /// A server scans its whole log for `zab history` before it responds.
 pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -23,14 +24,14 @@ pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const RESTRICTED: &str = "Only the superuser sees the paths that you may not list.";
 
 #[derive(Debug)]
-pub(super) struct Server {
+pub(crate) struct Server {
     /// The pod or the address, for messages.
-    pub(super) name: String,
+    pub(crate) name: String,
     address: String,
 }
 
-pub(super) struct Servers {
-    pub(super) all: Vec<Server>,
+pub(crate) struct Servers {
+    pub(crate) all: Vec<Server>,
     /// The servers that did not respond when the command began. They are not asked again.
     pub(super) missing: Vec<String>,
     pub(super) chroot: String,
@@ -44,22 +45,31 @@ impl Servers {
     /// Finds the given servers, and the other members that they name. Fails if none responds.
     pub(super) fn find(invocation: &Invocation<'_>, runtime: &Handle) -> Result<Self> {
         let (endpoint, session) = invocation.locate(runtime)?;
+        let kubernetes = invocation.is_on_kubernetes().then_some(&invocation.kubernetes);
+        let servers = runtime.block_on(Self::at(endpoint, session.connect_timeout, kubernetes))?;
+        servers.missing.iter().for_each(|missing| invocation.console.warn(missing));
+        Ok(servers)
+    }
+
+    /// Like [`Self::find`], for a known endpoint.
+    pub(crate) async fn at(
+        endpoint: Endpoint,
+        timeout: Duration,
+        kubernetes: Option<&kubernetes::Options>,
+    ) -> Result<Self> {
         let withholds_login = endpoint.sasl.is_some() && endpoint.tls.is_none();
         let login = endpoint.digest.or(endpoint.sasl.filter(|_| !withholds_login));
         let login = login.map(|login| Login { user: login.user, password: login.password });
-        let (tls, timeout) = (endpoint.tls, session.connect_timeout);
+        let tls = endpoint.tls;
         let settings = Settings { servers: Vec::new(), tls, login, timeout, site: None };
         let (all, missing, chroot) = (Vec::new(), Vec::new(), endpoint.chroot);
         let mut servers = Self { all, missing, chroot, cluster: None, settings, withholds_login };
         let mut given = Vec::from_iter(endpoint.servers.into_iter().map(|it| (it.clone(), it)));
-        runtime.block_on(async {
-            if invocation.is_on_kubernetes() {
-                let cluster = servers.cluster.insert(Cluster::new(&invocation.kubernetes).await?);
-                given = cluster.forward_each_server().await?;
-            }
-            servers.discover(given).await
-        })?;
-        servers.missing.iter().for_each(|missing| invocation.console.warn(missing));
+        if let Some(options) = kubernetes {
+            let cluster = servers.cluster.insert(Cluster::new(options).await?);
+            given = cluster.forward_each_server().await?;
+        }
+        servers.discover(given).await?;
         Ok(servers)
     }
 
@@ -135,7 +145,7 @@ impl Servers {
         self.get(server, TOP_PATH, &[("detail", detail)], self.settings.timeout).await
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(
+    pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         server: &Server,
         path: &'static str,
@@ -159,7 +169,7 @@ impl Servers {
     }
 
     /// Returns the pod that had `address` at that time, if the ensemble is on Kubernetes.
-    pub(super) async fn pod(&self, address: IpAddr, time_ms: i64) -> Option<ClientPod> {
+    pub(crate) async fn pod(&self, address: IpAddr, time_ms: i64) -> Option<ClientPod> {
         self.cluster.as_ref()?.client_pod(address, time_ms).await
     }
 }

@@ -19,9 +19,6 @@ use crate::console::Progress;
 use crate::exit::Code;
 use crate::session::Session;
 
-/// The data in flight at one time. It bounds the memory of both the command and the server.
-pub(super) const BATCH_BYTES: usize = 8 << 20;
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct Export {
     /// The root of the subtree
@@ -54,8 +51,12 @@ impl Export {
         skipped.finish().and(shown)
     }
 
+    pub(crate) fn of(path: &str) -> Self {
+        Self { path: path.to_owned(), output: None }
+    }
+
     /// Passes the file's text to `write`, and returns the number of its znodes.
-    async fn export(
+    pub(crate) async fn export(
         &self,
         context: Context<'_>,
         skipped: &mut Skipped<'_>,
@@ -71,7 +72,8 @@ impl Export {
         let mut omitted_depth = usize::MAX;
         while let Some(mut entries) = walk.next().await? {
             while !entries.is_empty() {
-                let batch: Vec<VisitedZnode> = entries.drain(..batch_length(&entries)).collect();
+                let batch: Vec<VisitedZnode> =
+                    entries.drain(..walk::batch_length(&entries)).collect();
                 let contents = join_all(batch.iter().map(|entry| read(session, entry))).await;
                 let mut text = String::new();
                 for (entry, content) in batch.iter().zip(contents) {
@@ -117,17 +119,6 @@ async fn read(session: &Session, entry: &VisitedZnode) -> client::Result<Content
     let (data, acl) = join(session.data(&entry.path), session.acl(&entry.path)).await;
     let ((data, stat), (acl, _)) = (data?, acl?);
     Ok(if stat.ephemeral_owner == 0 { Content::Persistent(data, acl) } else { Content::Ephemeral })
-}
-
-/// Returns how many of `entries` to read together: at least one.
-fn batch_length(entries: &[VisitedZnode]) -> usize {
-    let mut bytes = 0;
-    let fits = |entry: &&VisitedZnode| {
-        let fits = bytes < BATCH_BYTES;
-        bytes += entry.stat.as_ref().map_or(0, |stat| stat.data_length.unsigned_abs() as usize);
-        fits
-    };
-    entries.iter().take_while(fits).count()
 }
 
 fn create(path: &Path) -> Result<File> {

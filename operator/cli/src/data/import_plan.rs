@@ -4,8 +4,8 @@ use anyhow::Result;
 use client::{Error, ErrorCode, OwnedAcl};
 use futures::future::{join, join_all};
 
-use super::export::BATCH_BYTES;
 use super::import_source::{Znode, ZnodeSource};
+use super::walk::BATCH_BYTES;
 use super::walk::WINDOW;
 use super::{acl_text, import_acl, path};
 use crate::exit::Code;

@@ -10,6 +10,7 @@ use super::context::Context;
 use super::path;
 use super::walk::{self, Skipped, Walk};
 use crate::console::{Console, Progress};
+use crate::session::Session;
 
 /// The memory of an empty znode, roughly. It lets a million empty znodes count as a large subtree.
 const ZNODE_BYTES: u64 = 100;
@@ -45,9 +46,9 @@ enum Largest {
 
 /// A number of znodes and of bytes.
 #[derive(Clone, Copy, Default)]
-struct Size {
-    znodes: u64,
-    bytes: u64,
+pub(crate) struct Size {
+    pub(crate) znodes: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Size {
@@ -55,7 +56,7 @@ impl Size {
         (self.znodes, self.bytes) = (self.znodes + other.znodes, self.bytes + other.bytes);
     }
 
-    fn memory(self) -> u64 {
+    pub(crate) fn memory(self) -> u64 {
         self.bytes + ZNODE_BYTES * self.znodes
     }
 }
@@ -71,15 +72,34 @@ struct OpenZnode {
 }
 
 impl Usage {
+    /// Selects the totals of `path` and of each child.
+    pub(crate) fn of(path: &str) -> Self {
+        Self { path: path.to_owned(), depth: 1, largest: None, limit: 0, bytes: true }
+    }
+
     pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
         let Context { session, console, .. } = context;
         let total = walk::count(session, &self.path).await?;
         let bar = console.progress("Counting", Progress::Items(total));
-        let (mut walk, mut skipped) = (Walk::new(session, &self.path), Skipped::new(console));
+        let mut skipped = Skipped::new(console);
+        let rows = self.measure(session, &mut skipped, |count| bar.inc(count)).await?;
+        drop(bar);
+        self.show(rows, console)?;
+        skipped.finish()
+    }
+
+    /// Returns the rows, children before their parent. `advance` gets the size of each batch.
+    pub(crate) async fn measure(
+        &self,
+        session: &Session,
+        skipped: &mut Skipped<'_>,
+        advance: impl Fn(u64),
+    ) -> Result<Vec<(String, Size)>> {
+        let mut walk = Walk::new(session, &self.path);
         // The current znode and its ancestors.
         let (mut open, mut rows) = (Vec::<OpenZnode>::new(), Vec::new());
         while let Some(entries) = walk.next().await? {
-            bar.inc(entries.len() as u64);
+            advance(entries.len() as u64);
             for entry in entries {
                 self.close(&mut open, entry.depth, &mut rows);
                 if let Some(parent) = open.last_mut() {
@@ -100,11 +120,9 @@ impl Usage {
             }
             self.keep_largest(&mut rows);
         }
-        drop(bar);
         self.close(&mut open, 0, &mut rows);
         self.keep_largest(&mut rows);
-        self.show(rows, console)?;
-        skipped.finish()
+        Ok(rows)
     }
 
     /// Turns the znodes at `depth` and below, which are complete, into rows.

@@ -2,15 +2,20 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::io::Read;
+use std::io::{Read, Write as _};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use flate2::bufread::MultiGzDecoder;
+use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::Code;
+
+/// The largest value that is unpacked. A znode of 1 MiB can unpack to a GiB.
+const UNPACKED_BYTES_MAX: u64 = 16 << 20;
 
 /// The data of a write.
 #[derive(Debug, clap::Args)]
@@ -83,6 +88,20 @@ pub(crate) fn to_base64(data: &[u8]) -> String {
 
 fn from_base64(text: &[u8]) -> Result<Vec<u8>> {
     STANDARD.decode(text).context("the data is not Base64")
+}
+
+/// Returns the contents of gzip data. Returns `None` for other, damaged or very large data.
+pub(crate) fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
+    let decoder = data.starts_with(&[0x1f, 0x8b]).then(|| MultiGzDecoder::new(data))?;
+    let mut contents = Vec::new();
+    let length = decoder.take(UNPACKED_BYTES_MAX + 1).read_to_end(&mut contents).ok()?;
+    (length as u64 <= UNPACKED_BYTES_MAX).then_some(contents)
+}
+
+pub(crate) fn gzip(contents: &[u8]) -> Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
+    encoder.write_all(contents)?;
+    Ok(encoder.finish()?)
 }
 
 /// Returns lines with an offset, 16 bytes in hexadecimal, and the same bytes as ASCII.

@@ -17,6 +17,9 @@ use crate::session::Session;
 /// 1000 outstanding requests at which Apache ZooKeeper throttles all clients.
 pub(crate) const WINDOW: usize = 256;
 
+/// The data in flight at one time. It bounds the memory of both the command and the server.
+pub(super) const BATCH_BYTES: usize = 8 << 20;
+
 #[derive(Debug)]
 pub(crate) struct VisitedZnode {
     pub(crate) path: String,
@@ -33,17 +36,29 @@ enum Slot {
     Read(Box<VisitedZnode>),
 }
 
+enum Pending {
+    One(Slot),
+    /// The names are in reverse order, with slashes between them. A string for each would need
+    /// 100 MB for a million children.
+    Children {
+        parent: String,
+        depth: usize,
+        names: String,
+    },
+}
+
 pub(crate) struct Walk<'a> {
     session: &'a Session,
     depth_max: usize,
     has_system_znodes: bool,
     /// The remaining znodes that are known so far. The next one is last.
-    stack: Vec<Slot>,
+    stack: Vec<Pending>,
 }
 
 impl<'a> Walk<'a> {
     pub(crate) fn new(session: &'a Session, root: &str) -> Self {
-        let stack = vec![Slot::Unread { path: root.to_owned(), depth: 0, is_last: true }];
+        let stack =
+            vec![Pending::One(Slot::Unread { path: root.to_owned(), depth: 0, is_last: true })];
         Self { session, depth_max: usize::MAX, has_system_znodes: true, stack }
     }
 
@@ -58,43 +73,75 @@ impl<'a> Walk<'a> {
 
     /// Returns the next znodes, parents first. It fails if the root cannot be read.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<VisitedZnode>>> {
-        let window = self.stack.split_off(self.stack.len().saturating_sub(WINDOW));
-        for (entry, children) in join_all(window.into_iter().map(|slot| self.read(slot))).await {
+        let window = Vec::from_iter(std::iter::from_fn(|| self.pop()).take(WINDOW));
+        let reads = window.into_iter().rev().map(|slot| self.read(slot));
+        for (entry, names) in join_all(reads).await {
             if entry.depth == 0 {
                 entry.stat.clone().explain("read", &entry.path)?;
             }
-            let mut is_last = true;
-            for name in children.into_iter().rev() {
-                let path = path::join(&entry.path, &name);
-                if self.has_system_znodes || self.session.absolute(&path) != tree::path::ZOOKEEPER {
-                    self.stack.push(Slot::Unread { path, depth: entry.depth + 1, is_last });
-                    is_last = false;
-                }
+            if !names.is_empty() {
+                let (parent, depth) = (entry.path.clone(), entry.depth + 1);
+                self.stack.push(Pending::Children { parent, depth, names });
             }
-            self.stack.push(Slot::Read(entry));
+            self.stack.push(Pending::One(Slot::Read(entry)));
         }
         let mut entries = Vec::new();
-        while let Some(Slot::Read(entry)) = self.stack.pop_if(|it| matches!(it, Slot::Read(_))) {
+        let is_read = |it: &mut Pending| matches!(it, Pending::One(Slot::Read(_)));
+        while let Some(Pending::One(Slot::Read(entry))) = self.stack.pop_if(is_read) {
             entries.push(*entry);
         }
         Ok((!entries.is_empty()).then_some(entries))
     }
 
-    async fn read(&self, slot: Slot) -> (Box<VisitedZnode>, Vec<String>) {
+    fn pop(&mut self) -> Option<Slot> {
+        match self.stack.pop()? {
+            Pending::One(slot) => Some(slot),
+            Pending::Children { parent, depth, mut names } => {
+                let start = names.rfind('/').map_or(0, |slash| slash + 1);
+                let path = path::join(&parent, &names[start..]);
+                if start > 0 {
+                    names.truncate(start - 1);
+                    self.stack.push(Pending::Children { parent, depth, names });
+                }
+                Some(Slot::Unread { path, depth, is_last: start == 0 })
+            }
+        }
+    }
+
+    /// Returns the znode, and its children's names in the form of [`Pending::Children`].
+    async fn read(&self, slot: Slot) -> (Box<VisitedZnode>, String) {
         let (path, depth, is_last) = match slot {
-            Slot::Read(entry) => return (entry, Vec::new()),
+            Slot::Read(entry) => return (entry, String::new()),
             Slot::Unread { path, depth, is_last } => (path, depth, is_last),
         };
+        let join = |mut names: Vec<&str>| {
+            if !self.has_system_znodes && self.session.absolute(&path) == tree::path::ROOT {
+                names.retain(|name| *name != path::name(tree::path::ZOOKEEPER));
+            }
+            names.reverse();
+            names.join("/")
+        };
         let result = match depth < self.depth_max {
-            true => self.session.children(&path).await,
-            false => self.session.stat(&path).await.map(|stat| (Vec::new(), stat)),
+            true => self.session.children_as(&path, join).await,
+            false => self.session.stat(&path).await.map(|stat| (String::new(), stat)),
         };
-        let (children, stat) = match result {
-            Ok((children, stat)) => (children, Ok(stat)),
-            Err(error) => (Vec::new(), Err(error)),
+        let (names, stat) = match result {
+            Ok((names, stat)) => (names, Ok(stat)),
+            Err(error) => (String::new(), Err(error)),
         };
-        (Box::new(VisitedZnode { path, depth, is_last, stat }), children)
+        (Box::new(VisitedZnode { path, depth, is_last, stat }), names)
     }
+}
+
+/// Returns how many of `entries` to read the data of together: at least one.
+pub(super) fn batch_length(entries: &[VisitedZnode]) -> usize {
+    let mut bytes = 0;
+    let fits = |entry: &&VisitedZnode| {
+        let fits = bytes < BATCH_BYTES;
+        bytes += entry.stat.as_ref().map_or(0, |stat| stat.data_length.unsigned_abs() as usize);
+        fits
+    };
+    entries.iter().take_while(fits).count()
 }
 
 /// Counts and reports the znodes that a recursive command had to leave out.

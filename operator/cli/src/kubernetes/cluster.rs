@@ -77,6 +77,11 @@ impl Cluster {
         pod_at(&self.pods.borrow()[&address].1, time_ms)
     }
 
+    /// Returns the namespace and the name of the ensemble.
+    pub(crate) fn ensemble_name(&self) -> String {
+        self.ensemble.to_string()
+    }
+
     pub(crate) fn has_archive(&self) -> bool {
         self.ensemble.spec.backup.is_some()
     }

@@ -14,7 +14,7 @@ use crate::connection::password;
 use crate::console::Confirmation;
 use crate::data::context::Context;
 use crate::data::walk::Walk;
-use crate::data::{acl, delete, list, path, read, usage, write};
+use crate::data::{acl, delete, find, list, path, read, usage, write};
 use crate::request_error::Explain;
 
 #[derive(Debug, clap::Args)]
@@ -68,6 +68,8 @@ pub(super) enum Request {
     },
     /// Draw a subtree
     Tree(list::Tree),
+    /// Search a subtree by name, data, age or size
+    Find(find::Find),
     /// Count the znodes and the data of subtrees
     Du(usage::Usage),
     /// Create a znode
@@ -145,6 +147,7 @@ impl Request {
                 command.run(context).await
             }
             Self::Tree(command) => command.run(context).await,
+            Self::Find(command) => command.run(context).await,
             Self::Du(command) => command.run(context).await,
             Self::Create(command) => command.run(context).await,
             Self::Set(command) => command.run(context).await,

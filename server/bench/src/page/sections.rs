@@ -10,7 +10,7 @@ use crate::cpu::CpuShares;
 use crate::parts::failover::Fault;
 use crate::parts::java_client::{ClientRun, WARM_UP_ROUNDS};
 use crate::parts::real_clients::{self, Library};
-use crate::parts::{fan_out, join, large_tree, load_gen, memory, proxy};
+use crate::parts::{fan_out, find, join, large_tree, load_gen, memory, proxy};
 use crate::process::SHORT_TIMERS;
 use crate::results::Results;
 use crate::statistics::median;
@@ -276,6 +276,25 @@ pub(super) fn proxy(results: &Results) -> String {
          zab-server and the load generator share another CPU. The two routes alternate, without \
          TLS.\n{}",
         table("Measure | Direct | Through the proxy", rows),
+    )
+}
+
+pub(super) fn find(results: &Results) -> String {
+    let Some(first) = results.find.first() else { return String::new() };
+    let rows = results.find.iter().map(|search| {
+        let time = spread(&each(&search.rounds, |it| it.duration_ms));
+        let peak = search.rounds.iter().map(|it| it.peak_bytes).max().unwrap_or(0);
+        let p99 = [0, 1].map(|index| spread(&each(&search.rounds, |it| it.p99_ms[index])));
+        format!("`{}` | {time} | {} | {}", search.option, bytes(peak as f64), p99.join(" | "))
+    });
+    format!(
+        "\n## Find\n\n\
+         [`zab find`](cli.md#find) searches {} znodes of a standalone zab-server, with the build \
+         profile of the packages. Meanwhile, other clients read {} times per second. The three \
+         processes share all CPUs.\n{}",
+        count(first.znodes),
+        count(find::READ_RATE),
+        table("Search | Time | Peak memory | p99 of the reads before | p99 meanwhile", rows),
     )
 }
 

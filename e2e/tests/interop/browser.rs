@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::process::command;
 use e2e::scratch::{Scratch, last_lines};
+use e2e::wait::poll_for;
 use serde_json::{Value, json};
 
 /// The longest wait for the browser. Its first start on a busy machine is slow.
@@ -84,6 +85,55 @@ impl Browser {
         let mut result = self.call("Runtime.evaluate", parameters)?;
         ensure!(result["exceptionDetails"].is_null(), "{expression}: {result}");
         Ok(result["result"]["value"].take())
+    }
+
+    /// Waits until the visible text of an element contains `expected`. Any whitespace equals a
+    /// space.
+    pub(super) fn wait_for_text(&mut self, selector: &str, expected: &str) -> Result<()> {
+        let read = format!("document.querySelector({selector:?})?.innerText.replace(/\\s+/g, ' ')");
+        poll_for(TIMEOUT, &format!("{expected:?} in {selector}"), || {
+            let text = self.evaluate(&read)?;
+            let is_there = text.as_str().is_some_and(|text| text.contains(expected));
+            ensure!(is_there, "the text is {text}; problems: {:?}", self.problems);
+            Ok(Some(()))
+        })
+    }
+
+    /// Waits until a JavaScript expression is true.
+    pub(super) fn wait_until(&mut self, expression: &str) -> Result<()> {
+        poll_for(TIMEOUT, expression, || {
+            let value = self.evaluate(expression)?;
+            ensure!(value == true, "it is {value}; problems: {:?}", self.problems);
+            Ok(Some(()))
+        })
+    }
+
+    /// Waits for a visible and enabled element that contains `text`, and clicks it.
+    pub(super) fn click(&mut self, selector: &str, text: &str) -> Result<()> {
+        self.wait_until(&format!(
+            "[...document.querySelectorAll({selector:?})]\
+             .filter(it => it.innerText.includes({text:?}) && it.checkVisibility() && !it.disabled)\
+             .some(it => (it.click(), true))"
+        ))
+    }
+
+    /// Replaces the text of a field, as typing does.
+    pub(super) fn fill(&mut self, selector: &str, text: &str) -> Result<()> {
+        self.wait_until(&format!(
+            "[document.querySelector({selector:?})]\
+             .some(it => it && (it.focus(), it.select(), it === document.activeElement))"
+        ))?;
+        self.call("Input.insertText", json!({ "text": text })).map(drop)
+    }
+
+    /// Presses a key, such as `ArrowDown`.
+    pub(super) fn press(&mut self, key: &str) -> Result<()> {
+        self.call("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": key })).map(drop)
+    }
+
+    pub(super) fn save_downloads_in(&mut self, directory: &Path) -> Result<()> {
+        let behavior = json!({ "behavior": "allow", "downloadPath": directory });
+        self.call("Browser.setDownloadBehavior", behavior).map(drop)
     }
 
     /// Sets the size of the screen in CSS pixels, and the color scheme: `light` or `dark`.

@@ -1,0 +1,7 @@
+//! `zab ui` in headless Chromium, on real servers. Each test covers several features, because the
+//! browser takes seconds to start.
+
+mod page;
+
+mod reading;
+mod writing;

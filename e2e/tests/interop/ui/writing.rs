@@ -1,0 +1,139 @@
+//! What the page changes, and how it handles failures.
+
+use anyhow::{Result, ensure};
+use client::{Acl, CreateMode, Watch};
+use e2e::local::ensemble::Ensemble;
+use e2e::local::server::Kind::Zab;
+
+use super::page::{Page, gzip, row};
+
+const EDITOR: &str = "dialog[open] textarea";
+
+#[test]
+fn page_changes_only_what_the_user_saw_and_typed() -> Result<()> {
+    let mut ensemble = Ensemble::new("ui-writing", &[Zab; 3])?;
+    ensemble.serve(&[1, 2, 3])?;
+    let mut page = Page::open(&ensemble.address(1), &["--write"])?;
+    check_exact_bytes(&mut page)?;
+    check_conflict(&mut page)?;
+    check_create_and_acl(&mut page)?;
+    check_delete(&mut page)?;
+
+    page.visit("/edited")?;
+    page.browser.evaluate("window.notReloaded = true")?;
+    // A server with an older zxid refuses the old session, which does not expire either.
+    for is_wiped in [false, true] {
+        (1..=3).try_for_each(|id| ensemble.kill(id))?;
+        page.browser.wait_for_text("#notice", "Not connected")?;
+        if is_wiped {
+            (1..=3).try_for_each(|id| ensemble.wipe(id))?;
+            (1..=3).try_for_each(|id| ensemble.write_file(id, "data/initialize", "").map(drop))?;
+        }
+        ensemble.serve(&[1, 2, 3])?;
+        page.client = page.clients.connect(&ensemble.address(1))?.0;
+        let value = format!("after a restart: {is_wiped}");
+        if is_wiped {
+            page.create("/edited", &value)?
+        } else {
+            page.set("/edited", &value)?
+        }
+        page.browser.wait_for_text("main:not(.stale) #value", &value)?;
+    }
+    ensure!(page.browser.evaluate("window.notReloaded")? == true);
+    ensure!(page.process.terminate()?.success());
+    page.browser.wait_for_text("#notice", "The command does not answer")?;
+    page.finish()
+}
+
+fn submit(page: &mut Page, verb: &str) -> Result<()> {
+    page.browser.click("dialog[open] button", verb)?;
+    page.wait_until_gone("dialog[open]")
+}
+
+fn check_exact_bytes(page: &mut Page) -> Result<()> {
+    let packed = gzip("-c", b"one")?;
+    let cases: [(&[u8], &str, &[u8]); 6] = [
+        (b"a\r\nb\r\n", "a\nnew\nb\n", b"a\r\nnew\r\nb\r\n"),
+        (b"a\nb\r\nc\rd", "a\nb\nc\ne", b"a\nb\r\nc\re"),
+        (b"[9007199254740993,1.0]", "[9007199254740993,2.0]", b"[9007199254740993,2.0]"),
+        ("\u{feff}é".as_bytes(), "\u{feff}è", "\u{feff}è".as_bytes()),
+        (b"\xff\xfe", "ff 00", b"\xff\x00"),
+        (&packed, "two", b"two"),
+    ];
+    for (index, (stored, typed, expected)) in cases.into_iter().enumerate() {
+        let path = format!("/bytes/{index}");
+        page.create(&path, stored)?;
+        page.visit(&path)?;
+        page.browser.click("#value button", "Edit")?;
+        submit(page, "Save")?;
+        ensure!(page.get(&path)? == (stored.to_vec(), 0), "saving changed {path}");
+        page.browser.click("#value button", "Edit")?;
+        page.browser.fill(EDITOR, typed)?;
+        submit(page, "Save")?;
+        let (data, _) = page.get(&path)?;
+        let data = if stored == packed { gzip("-d", &data)? } else { data };
+        ensure!(data == expected, "{path} has {data:?}");
+    }
+    Ok(())
+}
+
+fn check_conflict(page: &mut Page) -> Result<()> {
+    page.create("/edited", "first")?;
+    page.visit("/edited")?;
+    page.browser.click("#value button", "Edit")?;
+    page.browser.fill(EDITOR, "mine")?;
+    for (theirs, verb) in [("theirs", "Save"), ("theirs again", "Replace with yours")] {
+        page.set("/edited", theirs)?;
+        // The page behind the dialog follows, but the dialog keeps the version that it showed.
+        page.browser.wait_for_text("#value", theirs)?;
+        page.browser.click("dialog button", verb)?;
+        page.browser.wait_until(&format!(
+            "[...document.querySelectorAll({EDITOR:?})].map(it => it.value) == 'mine,{theirs}'"
+        ))?;
+        ensure!(page.get("/edited")?.0 == theirs.as_bytes());
+    }
+    submit(page, "Replace with yours")?;
+    ensure!(page.get("/edited")?.0 == b"mine");
+    Ok(())
+}
+
+fn check_create_and_acl(page: &mut Page) -> Result<()> {
+    page.browser.wait_for_text("#acl", "world:anyone")?;
+    page.browser.click("#actions button", "New child")?;
+    page.browser.fill("dialog input", "child")?;
+    page.browser.fill(EDITOR, "value")?;
+    submit(page, "Create")?;
+    ensure!(page.get("/edited/child")?.0 == b"value");
+    page.browser.wait_for_text("#path", "child")?;
+    page.browser.click("#acl button", "Edit")?;
+    page.browser.fill(EDITOR, "world:anyone:q")?;
+    page.browser.click("dialog button", "Save")?;
+    page.browser.wait_for_text("dialog .notice", "is not one of the permissions")?;
+    page.browser.fill(EDITOR, "world:anyone:a\nip:192.0.2.1:r\n")?;
+    submit(page, "Save")?;
+    page.browser.wait_for_text("#problem", "does not let you read")?;
+    page.browser.wait_for_text(&row("/edited/child"), "no access")?;
+    page.browser.wait_for_text("#acl", "world:anyone admin ip:192.0.2.1 read")?;
+
+    // Only the superuser learns who owns a session.
+    page.clients.wait(page.client.create("/owned", b"", &[Acl::OPEN], CreateMode::Ephemeral))?;
+    page.visit("/owned")?;
+    let session = page.client.session().map_or(0, |it| it.id);
+    page.browser.wait_for_text("#owners", &format!("{session:#x}"))?;
+    page.browser.wait_for_text("#owners", "only the superuser")
+}
+
+fn check_delete(page: &mut Page) -> Result<()> {
+    page.visit("/bytes/0")?;
+    page.browser.click("#actions button", "Delete")?;
+    submit(page, "Delete")?;
+    page.browser.wait_for_text("#totals", "Children 5")?;
+    page.browser.click("#actions button", "Delete")?;
+    page.browser.wait_for_text("dialog", "This deletes 6 znodes")?;
+    page.browser.fill("dialog input", "byte")?;
+    ensure!(page.browser.evaluate("document.querySelector('dialog .primary').disabled")? == true);
+    page.browser.fill("dialog input", "bytes")?;
+    submit(page, "Delete")?;
+    ensure!(page.clients.wait(page.client.exists("/bytes", Watch::No))?.is_none());
+    page.wait_until_gone(&row("/bytes"))
+}

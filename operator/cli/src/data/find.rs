@@ -1,0 +1,193 @@
+//! `find`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use client::Stat;
+use futures::future::join_all;
+use jiff::{Span, SpanRelativeTo, Timestamp};
+use regex::bytes::Regex;
+
+use super::context::Context;
+use super::walk::{self, Skipped, VisitedZnode, Walk};
+use super::{path, value};
+use crate::console::Progress;
+use crate::escape;
+use crate::exit::Code;
+use crate::session::Session;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Find {
+    /// The root of the subtree
+    #[arg(default_value = "/", value_parser = path::parse_for_reading)]
+    path: String,
+    #[command(flatten)]
+    filter: Filter,
+    /// End each path with a NUL instead of a line feed, for `xargs -0`
+    #[arg(long)]
+    print0: bool,
+}
+
+/// The conditions that a znode must all meet.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Filter {
+    /// The whole name matches this pattern, with *, ? and [a-z]
+    #[arg(long, value_name = "PATTERN", value_parser = name_pattern)]
+    pub(crate) name: Option<Regex>,
+    /// A part of the data matches this regular expression. Gzip data is unpacked first
+    #[arg(long, value_name = "REGEX", value_parser = Regex::new)]
+    pub(crate) data_regex: Option<Regex>,
+    /// The znode is ephemeral
+    #[arg(long)]
+    pub(crate) ephemeral: bool,
+    /// The data was last set longer ago than this, such as 90m or 7d
+    #[arg(long, value_name = "AGE", value_parser = age)]
+    pub(crate) older_than: Option<Duration>,
+    /// The data was last set within this time
+    #[arg(long, value_name = "AGE", value_parser = age)]
+    pub(crate) newer_than: Option<Duration>,
+    /// The stored data has more bytes than this, such as 0, 100kB or 1MiB
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    pub(crate) larger_than: Option<u64>,
+    /// Search at most this many levels below the root
+    #[arg(short, long)]
+    pub(crate) depth: Option<usize>,
+}
+
+impl Find {
+    pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
+        let Context { session, console, .. } = context;
+        if self.print0 && console.is_json() {
+            return Err(Code::Usage.error("--print0 cannot be combined with --json"));
+        }
+        let bar = console.progress("Searching", Progress::Counter);
+        let print = |visited, found: Vec<(String, Stat)>| {
+            bar.inc(visited);
+            let mut text = String::new();
+            for (path, stat) in found {
+                match (self.print0, console.is_terminal()) {
+                    _ if console.is_json() => context.show_stat(&path, &stat, true)?,
+                    (true, false) => text.extend([&path, "\0"]),
+                    (true, true) => text.extend([&escape::line(&path), "\0"]),
+                    (false, _) => text.extend([&escape::line(&path), "\n"]),
+                }
+            }
+            if text.is_empty() { Ok(()) } else { console.raw(text.as_bytes()) }
+        };
+        let mut skipped = Skipped::new(console);
+        self.filter.search(session, &self.path, &mut skipped, print).await?;
+        drop(bar);
+        skipped.finish()
+    }
+}
+
+impl Filter {
+    /// Calls `report` for each batch of znodes, with its size and those that match.
+    pub(crate) async fn search(
+        &self,
+        session: &Session,
+        root: &str,
+        skipped: &mut Skipped<'_>,
+        mut report: impl FnMut(u64, Vec<(String, Stat)>) -> Result<()>,
+    ) -> Result<()> {
+        let now_ms = Timestamp::now().as_millisecond();
+        let mut walk = Walk::new(session, root).with_depth(self.depth);
+        while let Some(mut entries) = walk.next().await? {
+            let (visited, mut found) = (entries.len() as u64, Vec::new());
+            entries
+                .retain(|it| it.stat.as_ref().map_or(true, |stat| self.admits(it, stat, now_ms)));
+            while let Some(pattern) = self.data_regex.as_ref().filter(|_| !entries.is_empty()) {
+                let batch = Vec::from_iter(entries.drain(..walk::batch_length(&entries)));
+                let reads = join_all(batch.iter().map(|it| match_data(session, it, pattern))).await;
+                for (entry, result) in batch.into_iter().zip(reads) {
+                    let stat = skipped.tolerate(result, "read", &entry.path)?.flatten();
+                    found.extend(stat.map(|stat| (entry.path, stat)));
+                }
+            }
+            for entry in entries {
+                let stat = skipped.tolerate(entry.stat, "read", &entry.path)?;
+                found.extend(stat.map(|stat| (entry.path, stat)));
+            }
+            report(visited, found)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the conditions that need no further request.
+    fn admits(&self, entry: &VisitedZnode, stat: &Stat, now_ms: i64) -> bool {
+        let age = Duration::from_millis(now_ms.saturating_sub(stat.mtime_ms).max(0).unsigned_abs());
+        (!self.ephemeral || stat.ephemeral_owner != 0)
+            && self.older_than.is_none_or(|limit| age > limit)
+            && self.newer_than.is_none_or(|limit| age <= limit)
+            && self.larger_than.is_none_or(|it| u64::from(stat.data_length.unsigned_abs()) > it)
+            && self.name.as_ref().is_none_or(|it| it.is_match(path::name(&entry.path).as_bytes()))
+    }
+}
+
+/// Returns the Stat if the data matches. A verifier never does, because repeated searches would
+/// reveal it.
+async fn match_data(
+    session: &Session,
+    entry: &VisitedZnode,
+    pattern: &Regex,
+) -> client::Result<Option<Stat>> {
+    let stat = entry.stat.clone()?;
+    if session.holds_verifier(&entry.path) {
+        return Ok(None);
+    }
+    let (data, stat) = match stat.data_length {
+        0 => (None, stat),
+        _ => session.data(&entry.path).await?,
+    };
+    let data = data.unwrap_or_default();
+    Ok(pattern.is_match(value::gunzip(&data).as_deref().unwrap_or(&data)).then_some(stat))
+}
+
+/// Translates a shell pattern into a regular expression for the whole name.
+pub(crate) fn name_expression(pattern: &str) -> Result<String> {
+    anyhow::ensure!(!pattern.contains('/'), "a name has no slash");
+    let literal = |character: char| regex::escape(character.encode_utf8(&mut [0; 4]));
+    let (mut expression, mut characters) = (String::new(), pattern.chars());
+    while let Some(character) = characters.next() {
+        expression += &match character {
+            '*' => ".*".to_owned(),
+            '?' => ".".to_owned(),
+            '\\' => literal(characters.next().unwrap_or('\\')),
+            '[' => {
+                let (set, rest) = characters.as_str().split_once(']').context("a ] is missing")?;
+                characters = rest.chars();
+                let (negation, set) =
+                    set.strip_prefix(['!', '^']).map_or(("", set), |it| ("^", it));
+                let members = Vec::from_iter(set.split('-').map(regex::escape));
+                format!("[{negation}{}]", members.join("-"))
+            }
+            _ => literal(character),
+        };
+    }
+    Ok(format!("^{expression}$"))
+}
+
+fn name_pattern(text: &str) -> Result<Regex> {
+    Regex::new(&name_expression(text)?).context("expected a pattern such as 'replica-[0-9]*'")
+}
+
+fn age(text: &str) -> Result<Duration> {
+    let span = text.parse::<Span>().ok();
+    let duration = span.and_then(|it| it.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    let age = duration.and_then(|it| it.try_into().ok());
+    age.context("expected an age with a unit, such as 30s, 90m, 12h or 7d")
+}
+
+fn size(text: &str) -> Result<u64> {
+    const EXPECTED: &str = "expected a whole number of bytes, kB, KiB, MB or MiB, such as 100kB";
+    let digits = text.trim_end_matches(char::is_alphabetic);
+    let unit: u64 = match text[digits.len()..].to_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" | "kb" => 1_000,
+        "m" | "mb" => 1_000_000,
+        "ki" | "kib" => 1 << 10,
+        "mi" | "mib" => 1 << 20,
+        _ => anyhow::bail!(EXPECTED),
+    };
+    digits.trim().parse().ok().and_then(|count| unit.checked_mul(count)).context(EXPECTED)
+}

@@ -1,0 +1,252 @@
+//! What the page can ask for. These are no interface: only the page of the same build uses them.
+
+use std::cmp::Reverse;
+
+use anyhow::Result;
+use client::{CreateMode, OwnedAcl, Watch};
+use jute::Decode as _;
+use jute::response::Create2Response;
+use regex::bytes::{Regex, RegexBuilder};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::live::Live;
+use super::owners::Owners;
+use crate::console::{Confirmation, Console};
+use crate::data::acl_text::{self, JsonEntry};
+use crate::data::context::{Context, Style};
+use crate::data::export::Export;
+use crate::data::find::{self, Filter};
+use crate::data::usage::{Size, Usage};
+use crate::data::value::{self, Encoding};
+use crate::data::walk::{self, Skipped};
+use crate::data::{delete, path, stat_text};
+use crate::exit::Code;
+use crate::request_error::Explain as _;
+use crate::session::Session;
+
+/// The children that the page lists by size.
+const LARGEST_COUNT: usize = 10;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Call {
+    pub(super) path: String,
+    #[serde(flatten)]
+    pub(super) action: Action,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Action {
+    Read(Read),
+    Write(Write),
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "call", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(super) enum Read {
+    About,
+    Rows { paths: Vec<String> },
+    Children,
+    Data,
+    Acl,
+    Owners { sessions: Vec<String> },
+    Count,
+    Measure,
+    Search { name: String, data: String, is_regex: bool, is_ephemeral: bool },
+    Export,
+}
+
+/// Data is in Base64, and an ACL has one entry per line.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "call", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub(super) enum Write {
+    Create { data: String, acl: String, is_sequential: bool },
+    SetData { data: String, is_gzip: bool, seen: Seen },
+    SetAcl { acl: String, seen: Seen },
+    Delete { is_recursive: bool, seen: Seen },
+}
+
+/// The fields of the Stat that the user saw before a write.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Seen {
+    c_zxid: String,
+    data_version: i32,
+    acl_version: i32,
+}
+
+pub(super) struct Backend {
+    pub(super) live: Live,
+    pub(super) owners: Owners,
+    pub(super) console: Console,
+    /// What the page's header shows.
+    pub(super) about: Value,
+}
+
+impl Backend {
+    /// Returns the result. A call that visits a subtree passes each part to `report` first.
+    pub(super) async fn read(
+        &self,
+        path: &str,
+        call: Read,
+        report: impl Fn(Value),
+    ) -> Result<Value> {
+        check(path)?;
+        let (session, console) = (&self.live.session(), &self.console);
+        let mut skipped = Skipped::new(console);
+        Ok(match call {
+            Read::About => self.about.clone(),
+            Read::Rows { paths } => {
+                json!({"rows": self.live.rows(&paths).await?, "isZab": self.live.is_zab()?})
+            }
+            Read::Children => {
+                let listed =
+                    session.client.get_children2(&session.absolute(path), Watch::Set).await;
+                let (mut names, _) = listed.explain("list", path)?;
+                names.sort_unstable();
+                names.into()
+            }
+            Read::Data if session.holds_verifier(path) => {
+                return Err(Code::Denied.error("the password verifier of a user is never shown"));
+            }
+            Read::Data => {
+                let (data, stat) = session.data(path).await.explain("read", path)?;
+                let unpacked = data.as_deref().and_then(value::gunzip);
+                let data = unpacked.as_deref().or(data.as_deref()).map(value::to_base64);
+                json!({"data": data, "isGzip": unpacked.is_some(), "stat": stat_text::json(&stat)})
+            }
+            Read::Acl => {
+                let (acl, stat) = session.acl(path).await.explain("read the ACL of", path)?;
+                json!({"acl": JsonEntry::list(&acl), "stat": stat_text::json(&stat)})
+            }
+            Read::Owners { sessions } => self.owners.find(&sessions).await?,
+            Read::Count => walk::count(session, path).await?.into(),
+            Read::Measure => {
+                let advance = |visited| report(json!({"visited": visited}));
+                let mut rows = Usage::of(path).measure(session, &mut skipped, advance).await?;
+                // The sort is stable, so the root stays ahead of a child of the same size.
+                rows.reverse();
+                rows.sort_by_key(|(_, size)| Reverse(size.memory()));
+                let rows = rows.iter().take(1 + LARGEST_COUNT).map(|(path, Size { znodes, bytes })| {
+                    json!({"path": path, "znodes": znodes, "bytes": bytes})
+                });
+                json!({"sizes": Vec::from_iter(rows), "skipped": skipped.failed()})
+            }
+            Read::Search { name, data, is_regex, is_ephemeral } => {
+                let filter = Filter { ephemeral: is_ephemeral, ..filter(&name, &data, is_regex)? };
+                let send = |visited, found: Vec<(String, _)>| {
+                    let found = Vec::from_iter(found.into_iter().map(|(path, _)| path));
+                    report(json!({"visited": visited, "found": found}));
+                    Ok(())
+                };
+                filter.search(session, path, &mut skipped, send).await?;
+                json!({"skipped": skipped.failed()})
+            }
+            Read::Export => {
+                let absolute = session.absolute(path);
+                if absolute == tree::path::ZOOKEEPER
+                    || path::below(tree::path::USERS, &absolute).is_some()
+                {
+                    return Err(Code::Denied.error("this subtree can hold password verifiers"));
+                }
+                let send = |text: &str| {
+                    report(json!({"visited": text.lines().count(), "text": text}));
+                    Ok(())
+                };
+                let context = Context { session, console, style: Style::Zab };
+                let znodes = Export::of(path).export(context, &mut skipped, send).await?;
+                json!({"znodes": znodes, "skipped": skipped.failed()})
+            }
+        })
+    }
+
+    /// Returns the path of the znode.
+    pub(super) async fn write(&self, path: &str, call: Write) -> Result<Value> {
+        check(path)?;
+        let (session, mut path) = (&self.live.session(), path.to_owned());
+        match call {
+            Write::Create { data, acl, is_sequential } => {
+                let (data, acl) = (Encoding::Base64.decode(data)?, parse_acl(&acl)?);
+                let mode = match is_sequential {
+                    true => CreateMode::PersistentSequential,
+                    false => CreateMode::Persistent,
+                };
+                let created = session.create_with_mode(&path, Some(&data), &acl, mode, 0).await;
+                let reply = created.explain("create", &path)?;
+                path = session.relative(Create2Response::decode_all(&reply.body)?.path).to_owned();
+            }
+            Write::SetData { data, is_gzip, seen } => {
+                let data = Encoding::Base64.decode(data)?;
+                let data = if is_gzip { value::gzip(&data)? } else { data };
+                seen.check(session, &path, false).await?;
+                session
+                    .set_data(&path, Some(&data), seen.data_version)
+                    .await
+                    .explain("set", &path)?;
+            }
+            Write::SetAcl { acl, seen } => {
+                let acl = parse_acl(&acl)?;
+                seen.check(session, &path, false).await?;
+                let changed = session.set_acl(&path, &acl, seen.acl_version).await;
+                changed.explain("set the ACL of", &path)?;
+            }
+            Write::Delete { .. } if path == "/" => {
+                return Err(Code::Usage.error("the page does not delete the root"));
+            }
+            Write::Delete { is_recursive: true, seen } => {
+                seen.check(session, &path, true).await?;
+                let context = Context { session, console: &self.console, style: Style::Shell };
+                delete::delete_subtree(context, &path, Confirmation { yes: true }).await?;
+            }
+            Write::Delete { is_recursive: false, seen } => {
+                seen.check(session, &path, false).await?;
+                session.delete(&path, seen.data_version).await.explain("delete", &path)?;
+            }
+        }
+        self.live.invalidate(&path);
+        Ok(path.into())
+    }
+}
+
+impl Seen {
+    /// Fails if the znode was deleted and created again, which the server's check of a version
+    /// misses. `has_no_condition` also checks the version, for a write that cannot.
+    async fn check(&self, session: &Session, path: &str, has_no_condition: bool) -> Result<()> {
+        let stat = session.stat(path).await.explain("read", path)?;
+        if stat_text::json(&stat)["cZxid"] != self.c_zxid.as_str()
+            || has_no_condition && stat.version != self.data_version
+        {
+            return Err(Code::Conflict.error(format!("{path} has changed since it was shown")));
+        }
+        Ok(())
+    }
+}
+
+fn check(path: &str) -> Result<()> {
+    path::check(path).map_err(|problem| Code::Usage.error(format!("invalid path: {problem}")))
+}
+
+fn parse_acl(text: &str) -> Result<Vec<OwnedAcl>> {
+    let lines = Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty()));
+    let acl = acl_text::parse(&lines.join(","))?.0;
+    anyhow::ensure!(
+        !acl_text::has_hidden_hash(&acl),
+        "a digest entry has x in place of its hash, so no password would match it"
+    );
+    Ok(acl)
+}
+
+/// Ignores case, and finds a name without wildcards anywhere in the znode's name.
+fn filter(name: &str, data: &str, is_regex: bool) -> Result<Filter> {
+    let compile = |given: &str, expression: String| -> Result<Option<Regex>> {
+        let build = || RegexBuilder::new(&expression).case_insensitive(true).build();
+        Ok((!given.is_empty()).then(build).transpose()?)
+    };
+    let pattern = if name.contains(['*', '?', '[']) { name.into() } else { format!("*{name}*") };
+    Ok(Filter {
+        name: compile(name, find::name_expression(&pattern)?)?,
+        data_regex: compile(data, if is_regex { data.into() } else { regex::escape(data) })?,
+        ..Filter::default()
+    })
+}

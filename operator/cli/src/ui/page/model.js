@@ -1,0 +1,127 @@
+// What the page knows about the tree, and when it asks again.
+
+import { call, hasCode, UNAVAILABLE } from "./calls.js";
+import { fragment } from "./dom.js";
+
+// A longer list is megabytes for the server to send, so the user must ask for it.
+const UNASKED_CHILDREN_MAX = 100_000;
+// A changing parent is listed again after this time for each child: 20 s for 100,000.
+const PAUSE_PER_CHILD_MS = 0.2;
+const RETRY_MS = 1000;
+// The rows that are remembered, so that scrolling back shows them at once.
+const ROWS_MAX = 5000;
+// A request that takes longer counts as a lost connection.
+const ROWS_TIMEOUT_MS = 10_000;
+
+export const state = {
+  selected: "/",
+  mayWrite: false,
+  isZab: false,
+  // Counts the changes that add or remove lines of the tree.
+  layout: 0,
+  // Draws the page, and asks soon for the rows that have come into view.
+  changed: () => {},
+};
+
+/** @type {Map<string, import("./calls.js").Row>} */
+export const rows = new Map();
+/** @type {Map<string, Resource<string[]>>} */
+export const listings = new Map();
+export const opened = new Set(["/"]);
+/** The large parents that the user wants listed. @type {Set<string>} */
+export const confirmed = new Set();
+/** The znodes whose change the tree has yet to mark. @type {Set<string>} */
+export const changes = new Set();
+/** The paths of the last request. @type {Set<string>} */
+let watched = new Set();
+
+/** @type {(parent: string, name: string) => string} */
+export const join = (parent, name) => `${parent === "/" ? "" : parent}/${name}`;
+/** @param {string} path */
+export const nameOf = (path) => path.slice(path.lastIndexOf("/") + 1) || "/";
+/** @param {string} path */
+export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
+/** Returns the root first. @type {(path: string) => string[]} */
+export const ancestors = (path) =>
+  path === "/" ? [] : [...ancestors(parentOf(path)), parentOf(path)];
+/** @param {import("./calls.js").Stat | undefined} stat */
+export const isEphemeral = (stat) => stat !== undefined && stat.ephemeralOwner !== "0x0";
+/** @param {string} path */
+export const go = (path) => location.assign(fragment(path));
+
+/**
+ * The result of a call, which is repeated when the version of its znode changes.
+ * @template T
+ */
+export class Resource {
+  /** @type {T | undefined} */ value;
+  /** @type {unknown} */ error;
+  /** @type {string | undefined} */ version;
+  nextAt = 0;
+
+  /** @param {string} version @param {() => Promise<T>} load */
+  async update(version, load, pauseMs = 0) {
+    if (version === this.version || Date.now() < this.nextAt) return;
+    this.nextAt = Infinity;
+    try {
+      Object.assign(this, { value: await load(), error: undefined, version });
+    } catch (error) {
+      if (!hasCode(error, UNAVAILABLE)) Object.assign(this, { value: undefined, error, version });
+    }
+    this.nextAt = Date.now() + (version === this.version ? pauseMs : RETRY_MS);
+    state.changed();
+  }
+}
+
+/** @param {string} path */
+export const needsConfirmation = (path) =>
+  (rows.get(path)?.stat?.numChildren ?? 0) > UNASKED_CHILDREN_MAX && !confirmed.has(path);
+
+/** Returns the names of the children as last listed, and lists them if they have changed. */
+export function list(/** @type {string} */ path) {
+  const stat = rows.get(path)?.stat;
+  const listing = listings.get(path) ?? new Resource();
+  listings.set(path, listing);
+  if (stat && !needsConfirmation(path)) {
+    const load = async () => {
+      const names = await call("children", path).finally(() => state.layout++);
+      const before = new Set(listing.value ?? names);
+      for (const name of names) if (!before.has(name)) changes.add(join(path, name));
+      // The layout must change together with the value.
+      listing.value = names;
+      return names;
+    };
+    const version = [stat.cZxid, stat.cversion, stat.aclVersion].join();
+    listing.update(version, load, stat.numChildren * PAUSE_PER_CHILD_MS);
+  }
+  return listing.value;
+}
+
+/** @type {(path: string, isOpen: boolean) => void} */
+export function setOpen(path, isOpen) {
+  if (isOpen) opened.add(path);
+  else opened.delete(path);
+  state.layout++;
+}
+
+/** Reads the rows of `paths`, and forgets what is no longer needed. @param {Set<string>} paths */
+export async function readRows(paths) {
+  const signal = AbortSignal.timeout(ROWS_TIMEOUT_MS);
+  const result = await call("rows", "/", { paths: [...paths] }, { signal });
+  state.isZab = result.isZab;
+  const version = (/** @type {import("./calls.js").Row | undefined} */ row) =>
+    [row?.problem, row?.stat?.mZxid, row?.stat?.pZxid, row?.stat?.aclVersion].join();
+  if (rows.size > ROWS_MAX) rows.clear();
+  [...paths].forEach((path, index) => {
+    const [before, row] = [rows.get(path), result.rows[index]];
+    const hadNote = needsConfirmation(path);
+    rows.set(path, row);
+    if (watched.has(path) && version(before) !== version(row)) changes.add(path);
+    const hasOtherLines = hadNote || needsConfirmation(path) || before?.problem !== row.problem;
+    if (opened.has(path) && hasOtherLines) state.layout++;
+  });
+  watched = paths;
+  for (const path of listings.keys()) {
+    if (!opened.has(path) && !paths.has(path)) listings.delete(path);
+  }
+}

@@ -1,0 +1,112 @@
+// The work that visits a whole subtree: search, sizes and export. Each shows its progress, and can
+// be cancelled.
+
+import { call } from "./calls.js";
+import { button, byId, element, formatBytes, formatCount, formatZnodes } from "./dom.js";
+import { fragment, link, printable, sentence, table } from "./dom.js";
+import { nameOf, parentOf, rows, state } from "./model.js";
+
+// A search stops here. `zab find` prints any number.
+const FOUND_MAX = 1000;
+
+/** The running work, by the id of its status line. @type {Map<string, AbortController>} */
+const running = new Map();
+
+/**
+ * Shows the progress of `work` in the element `id`, and then the summary that it returns.
+ * @param {string} id
+ * @param {string} root
+ * @param {(signal: AbortSignal, advance: (count: number) => void) => Promise<string>} work
+ */
+async function run(id, root, work) {
+  const control = new AbortController();
+  running.get(id)?.abort();
+  running.set(id, control);
+  const total = rows.get(root)?.descendants;
+  const [bar, text] = [element("progress", total ? { max: total + 1 } : {}), element("span")];
+  byId(id).replaceChildren(bar, text, button("Cancel", () => control.abort("cancelled")));
+  let visited = 0;
+  const advance = (/** @type {number} */ count) => {
+    visited += count;
+    if (total) bar.value = visited;
+    text.textContent = formatZnodes(visited);
+  };
+  const summary = await work(control.signal, advance).catch((error) => {
+    const { aborted, reason } = control.signal;
+    return sentence(aborted ? `${reason} after ${formatZnodes(visited)}` : error);
+  });
+  if (running.get(id) === control) byId(id).replaceChildren(summary);
+}
+
+/** @param {number} count */
+const skippedNote = (count) =>
+  count ? ` ${formatZnodes(count)} could not be read completely. The terminal lists them.` : "";
+
+const form = /** @type {HTMLFormElement} */ (byId("search"));
+
+form.onsubmit = (event) => {
+  event.preventDefault();
+  const { root, pattern, data, regex, ephemeral } = form;
+  const path = root.value.replace(/(.)\/$/, "$1");
+  const [isRegex, isEphemeral] = [regex.checked, ephemeral.checked];
+  const request = { name: pattern.value, data: data.value, isRegex, isEphemeral };
+  const list = byId("found");
+  list.replaceChildren();
+  run("search-job", path, async (signal, advance) => {
+    /** @param {import("./calls.js").Part} part */
+    const onPart = ({ visited, found = [] }) => {
+      advance(visited);
+      for (const it of found.slice(0, FOUND_MAX - list.childElementCount)) {
+        const parent = element("span", "note", printable(parentOf(it)));
+        list.append(element("a", { href: fragment(it) }, printable(nameOf(it)), parent));
+      }
+      if (list.childElementCount < FOUND_MAX) return;
+      running.get("search-job")?.abort(`stopped at ${formatCount(FOUND_MAX)} matches`);
+    };
+    const { skipped } = await call("search", path, request, { signal, onPart });
+    return `Found ${formatZnodes(list.childElementCount)}.${skippedNote(skipped)}`;
+  });
+};
+
+byId("measure").onclick = () => {
+  const root = state.selected;
+  run("measure-job", root, async (signal, advance) => {
+    const result = await call("measure", root, {}, { signal, onPart: (it) => advance(it.visited) });
+    const [total, ...children] = result.sizes;
+    const largest = children.map(({ path, znodes, bytes }) => [
+      link(path, nameOf(path)),
+      element("progress", { max: total.bytes || 1, value: bytes }),
+      formatCount(znodes),
+      formatBytes(bytes),
+    ]);
+    byId("largest").replaceChildren(table(["Largest children", "", "Znodes", "Data"], largest));
+    const summary = `${formatBytes(total.bytes)} in ${formatZnodes(total.znodes)}.`;
+    return summary + skippedNote(result.skipped);
+  });
+};
+
+export function forgetSizes() {
+  running.get("measure-job")?.abort();
+  running.delete("measure-job");
+  for (const id of ["measure-job", "largest"]) byId(id).replaceChildren();
+}
+
+/** Downloads a file for `zab import`. @param {string} root */
+export function exportSubtree(root) {
+  run("export-job", root, async (signal, advance) => {
+    /** @type {string[]} */
+    const parts = [];
+    /** @param {import("./calls.js").Part} part */
+    const onPart = ({ visited, text = "" }) => {
+      parts.push(text);
+      advance(visited);
+    };
+    const { znodes, skipped } = await call("export", root, {}, { signal, onPart });
+    const href = URL.createObjectURL(new Blob(parts, { type: "application/jsonl" }));
+    const download = `${root === "/" ? "root" : nameOf(root)}.jsonl`;
+    element("a", { href, download }).click();
+    // The browser may read the file only after the user has chosen a directory.
+    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+    return `Exported ${formatZnodes(znodes)} to ${printable(download)}.${skippedNote(skipped)}`;
+  });
+}

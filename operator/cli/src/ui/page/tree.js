@@ -1,0 +1,217 @@
+// The tree. Only the lines in view exist as elements, so a parent can have any number of children.
+
+import { button, byId, element, flash, formatCount, fragment } from "./dom.js";
+import { printable, sentence, show } from "./dom.js";
+import { ancestors, changes, confirmed, go, isEphemeral, join, list, listings } from "./model.js";
+import { nameOf, needsConfirmation, opened, parentOf, rows, setOpen, state } from "./model.js";
+
+// The height of `.row` in page.css.
+const LINE_PX = 26;
+// The lines that exist above and below the view.
+const SPARE_LINES = 4;
+// Firefox limits the height of an element to about 680,000 lines.
+const CHILDREN_MAX = 500_000;
+
+/** A line with `note` is about the children of `path`. */
+/** @typedef {{path: string, depth: number, note?: string, asks?: boolean}} Line */
+
+const tree = byId("tree");
+const filter = /** @type {HTMLInputElement} */ (byId("filter"));
+/** The text that the shown children contain, by their parent. @type {Map<string, string>} */
+const filters = new Map();
+/** @type {Line[]} */
+let lines = [];
+/** @type {Map<string, HTMLElement>} */
+let elements = new Map();
+let layout = -1;
+let isSelectionInView = false;
+let lastId = 0;
+
+/** @type {(path: string, depth: number) => void} */
+function addLines(path, depth) {
+  lines.push({ path, depth });
+  const problem = rows.get(path)?.problem;
+  if (!opened.has(path) || problem) return;
+  const add = (/** @type {string} */ note, asks = false) =>
+    lines.push({ path, depth: depth + 1, note, asks });
+  const [listing, text] = [listings.get(path), filters.get(path)?.toLowerCase()];
+  if (needsConfirmation(path)) {
+    add(`List ${formatCount(rows.get(path)?.stat?.numChildren ?? 0)} children`, true);
+  } else if (!listing?.value) {
+    add(listing?.error ? sentence(listing.error) : "Loading…");
+  } else {
+    const all = listing.value;
+    const names = text ? all.filter((name) => name.toLowerCase().includes(text)) : all;
+    if (text) add(`${formatCount(names.length)} of ${formatCount(all.length)} contain “${text}”`);
+    for (const name of names.slice(0, CHILDREN_MAX)) addLines(join(path, name), depth + 1);
+    if (names.length > CHILDREN_MAX) add("Filter the children to see the rest.");
+  }
+}
+
+/** @param {string | undefined} path */
+const indexOf = (path) => lines.findIndex((line) => line.path === path && !line.note);
+
+/** Keeps the first line in view in its place, when lines above it come or go. */
+function updateLayout() {
+  const first = Math.floor(tree.scrollTop / LINE_PX);
+  const [anchor, scrollTop] = [lines[first], tree.scrollTop];
+  [lines, layout] = [[], state.layout];
+  addLines("/", 0);
+  byId("rows").style.height = `${lines.length * LINE_PX}px`;
+  const index = anchor?.note ? -1 : indexOf(anchor?.path);
+  if (index >= 0 && index !== first) tree.scrollTop = scrollTop + (index - first) * LINE_PX;
+}
+
+function scrollToSelection() {
+  const top = indexOf(state.selected) * LINE_PX;
+  if (top < 0 || tree.clientHeight === 0) return;
+  const nearest = Math.min(top, Math.max(tree.scrollTop, top + LINE_PX - tree.clientHeight));
+  const isFar = Math.abs(nearest - tree.scrollTop) > tree.clientHeight;
+  tree.scrollTop = isFar ? top - tree.clientHeight / 2 : nearest;
+  isSelectionInView = true;
+}
+
+/** @type {(target: HTMLElement, line: Line) => void} */
+function fillRow(target, { path }) {
+  const { stat, descendants, problem } = rows.get(path) ?? {};
+  const count = descendants ?? stat?.numChildren;
+  const tag = problem === "denied" ? "no access" : isEphemeral(stat) && "ephemeral";
+  target.classList.toggle("missing", problem === "missing");
+  target.ariaExpanded = stat?.numChildren ? String(opened.has(path)) : null;
+  target.ariaSelected = String(path === state.selected);
+  if (path === state.selected) tree.setAttribute("aria-activedescendant", target.id);
+  const title = descendants === null ? "Children" : "Znodes in the subtree below it";
+  show(target, [tag, count, title], () => [
+    element("span", "arrow"),
+    element("span", { className: "name", title: printable(path) }, printable(nameOf(path))),
+    tag && element("span", problem ? "badge warning" : "badge", tag),
+    !!count && element("span", { className: "count", title }, formatCount(count)),
+  ]);
+  if (changes.has(path)) flash(target);
+}
+
+/** @param {Line} line */
+function createRow({ path, depth, note, asks }) {
+  const row = element("div", { className: note ? "row muted" : "row", id: `row-${++lastId}` });
+  Object.assign(row, { role: "treeitem", ariaLevel: String(depth + 1) });
+  row.style.setProperty("--depth", String(depth));
+  if (note) {
+    row.append(element("span", "arrow"), asks ? button(note, () => confirm(path)) : note);
+    return row;
+  }
+  row.dataset.path = path;
+  row.onclick = ({ target }) => {
+    const toggles = target === row.firstChild || path === state.selected;
+    if (row.ariaExpanded) setOpen(path, !toggles || !opened.has(path));
+    if (target !== row.firstChild) go(path);
+    state.changed();
+  };
+  return row;
+}
+
+/** @param {string} path */
+function confirm(path) {
+  confirmed.add(path);
+  setOpen(path, true);
+  state.changed();
+}
+
+/** The filter applies to the selected znode if that is open, and otherwise to its siblings. */
+const filtered = () => (opened.has(state.selected) ? state.selected : parentOf(state.selected));
+
+/** Draws the lines in view. Returns their paths, and those of their ancestors. */
+export function drawTree() {
+  if (layout !== state.layout) updateLayout();
+  if (!isSelectionInView) scrollToSelection();
+  const first = Math.max(0, Math.floor(tree.scrollTop / LINE_PX) - SPARE_LINES);
+  const shown = lines.slice(first, first + tree.clientHeight / LINE_PX + 2 * SPARE_LINES);
+  const before = elements;
+  elements = new Map();
+  shown.forEach((line, index) => {
+    // No path contains a line feed.
+    const key = `${line.path}\n${line.note}`;
+    const row = before.get(key) ?? createRow(line);
+    elements.set(key, row);
+    row.style.top = `${(first + index) * LINE_PX}px`;
+  });
+  for (const [key, row] of before) if (!elements.has(key)) row.remove();
+  // A row that stays is not moved in the document, which would cancel a click on it.
+  [...elements.values()].forEach((row, index) => {
+    const current = byId("rows").children[index];
+    if (current !== row) byId("rows").insertBefore(row, current ?? null);
+    if (!shown[index].note) fillRow(row, shown[index]);
+  });
+  changes.clear();
+  filter.placeholder = `Filter ${printable(nameOf(filtered()))}, or go to /path`;
+  if (document.activeElement !== filter) filter.value = filters.get(filtered()) ?? "";
+  const paths = [...shown.map((line) => line.path), ...ancestors(shown[0]?.path ?? "/")];
+  for (const path of [...paths, ...ancestors(state.selected)]) if (opened.has(path)) list(path);
+  return paths;
+}
+
+/** Opens the ancestors of the selected znode, and ends the filters that hide it. */
+export function revealSelection() {
+  for (const path of [...ancestors(state.selected), state.selected].slice(1)) {
+    const parent = parentOf(path);
+    const text = filters.get(parent)?.toLowerCase() ?? "";
+    const isFilteredOut = !nameOf(path).toLowerCase().includes(text) && filters.delete(parent);
+    if (isFilteredOut || !opened.has(parent)) setOpen(parent, true);
+  }
+  isSelectionInView = false;
+}
+
+/** Selects the znode in the line `index`, or the next one in `direction`. */
+function selectLine(/** @type {number} */ index, direction = 1) {
+  let at = Math.max(0, Math.min(index, lines.length - 1));
+  while (lines[at]?.note) at += direction;
+  // A step with a key is not worth an entry in the browser's history.
+  if (lines[at]) {
+    state.selected = lines[at].path;
+    history.replaceState(null, "", fragment(state.selected));
+    isSelectionInView = false;
+  }
+}
+
+tree.onscroll = () => state.changed();
+
+tree.onkeydown = (event) => {
+  const path = state.selected;
+  const [index, page] = [indexOf(path), Math.floor(tree.clientHeight / LINE_PX)];
+  const hasChildren = Boolean(rows.get(path)?.stat?.numChildren);
+  const isOpen = hasChildren && opened.has(path);
+  /** @type {Record<string, () => void>} */
+  const actions = {
+    ArrowDown: () => selectLine(index + 1),
+    ArrowUp: () => selectLine(index - 1, -1),
+    PageDown: () => selectLine(index + page),
+    PageUp: () => selectLine(index - page, -1),
+    Home: () => selectLine(0),
+    End: () => selectLine(lines.length, -1),
+    ArrowRight: () => (isOpen ? selectLine(index + 1) : setOpen(path, hasChildren)),
+    ArrowLeft: () => (isOpen ? setOpen(path, false) : selectLine(indexOf(parentOf(path)))),
+    Enter: () => setOpen(path, hasChildren && !isOpen),
+  };
+  if (event.target !== tree || event.altKey || event.metaKey || !actions[event.key]) return;
+  event.preventDefault();
+  actions[event.key]();
+  state.changed();
+};
+
+filter.oninput = () => {
+  const path = filtered();
+  // No name contains a slash.
+  filters.set(path, filter.value.startsWith("/") ? "" : filter.value);
+  state.layout++;
+  updateLayout();
+  tree.scrollTop = Math.min(tree.scrollTop, indexOf(path) * LINE_PX);
+  state.changed();
+};
+
+filter.onkeydown = (event) => {
+  if (event.key !== "Enter" && event.key !== "ArrowDown") return;
+  event.preventDefault();
+  if (filter.value.startsWith("/")) go(filter.value.trim());
+  else selectLine(indexOf(filtered()) + 1);
+  tree.focus();
+  state.changed();
+};
