@@ -78,14 +78,15 @@ impl Page {
 
     /// Also creates the missing ancestors.
     pub(super) fn create(&self, path: &str, data: impl AsRef<[u8]>) -> Result<()> {
-        let create =
-            |path, data| self.client.create(path, data, &[Acl::OPEN], CreateMode::Persistent);
+        let create = |path: &str, data: &[u8]| {
+            self.clients.wait(self.client.create(path, data, &[Acl::OPEN], CreateMode::Persistent))
+        };
         for (end, _) in path.match_indices('/').skip(1) {
             if self.clients.wait(self.client.exists(&path[..end], Watch::No))?.is_none() {
-                self.clients.wait(create(&path[..end], b""))?;
+                create(&path[..end], b"")?;
             }
         }
-        self.clients.wait(create(path, data.as_ref())).map(drop)
+        create(path, data.as_ref()).map(drop)
     }
 
     pub(super) fn set(&self, path: &str, data: &str) -> Result<()> {

@@ -19,7 +19,7 @@ const CONFIG: &str = r#"{"workers":16,"regions":["eu-west","us-east"],"ledger":9
 fn page_shows_and_follows_the_tree() -> Result<()> {
     let mut ensemble = Ensemble::with_lines("ui-reading", &[Zab; 3], SUPERUSER)?;
     ensemble.serve(&[1, 2, 3])?;
-    let mut page = Page::open(&ensemble.address(1), &LOGIN)?;
+    let mut page = Page::open(&ensemble.addresses(&[1, 2, 3]), &LOGIN)?;
     page.create("/shop/config", CONFIG)?;
     page.create("/shop/locks/checkout", r#"{"purpose":"one checkout per cart","leaseMs":30000}"#)?;
     page.create("/shop/state/packed", gzip("-c", b"unpacked text")?)?;
@@ -81,8 +81,9 @@ fn check_queue(page: &mut Page, ensemble: &Ensemble) -> Result<()> {
     }
     let expect = |page: &mut Page, name: &str, user: &str, index: usize, id| {
         let session = holders[index].session().map_or(0, |it| it.id);
-        let text = format!("1 {name} 127.0.0.1 · {user} {session:#x} {}", ensemble.address(id));
-        page.browser.wait_for_text("#owners tbody tr", &text)
+        let text = format!("{session:#x} on {} 127.0.0.1 {user}", ensemble.address(id));
+        page.browser.wait_for_text("#owners tbody tr", &text)?;
+        page.browser.wait_for_text("#owners tbody tr", &format!("1 {name}"))
     };
     page.visit("/shop/locks/checkout")?;
     expect(page, "e41b-lock-0000000000", "cart", 0, 2)?;
@@ -106,7 +107,7 @@ fn check_queue(page: &mut Page, ensemble: &Ensemble) -> Result<()> {
     page.clients.wait(holders[0].close())?;
     expect(page, "07c9-lock-0000000001", "billing", 1, 3)?;
     page.visit("/shop/locks/checkout/9d2a-lock-0000000002")?;
-    page.browser.wait_for_text("#owners tbody tr:nth-child(2)", "2 9d2a-lock-0000000002 127.0.0.1")
+    page.browser.wait_for_text("#owners tbody tr:nth-child(2)", "2 9d2a-lock-0000000002 created")
 }
 
 fn check_changes(page: &mut Page) -> Result<()> {
@@ -224,7 +225,7 @@ fn apache_zookeeper_counts_a_subtree_only_on_request() -> Result<()> {
     page.clients.wait(page.client.create("/app/up", b"on", &[Acl::OPEN], CreateMode::Ephemeral))?;
     page.visit("/app/up")?;
     let session = page.client.session().map_or(0, |it| it.id);
-    page.browser.wait_for_text("#owners", &format!("Created {session:#x} just now"))?;
+    page.browser.wait_for_text("#owners", &format!("{session:#x}"))?;
     page.set("/app/up", "changed")?;
     page.browser.wait_for_text("#value", "changed")?;
     page.finish()

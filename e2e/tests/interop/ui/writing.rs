@@ -5,13 +5,14 @@ use client::{Acl, CreateMode, Watch};
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::Zab;
 
-use super::page::{Page, gzip, row};
+use super::page::{Page, SUPERUSER, gzip, row};
 
 const EDITOR: &str = "dialog[open] textarea";
 
 #[test]
 fn page_changes_only_what_the_user_saw_and_typed() -> Result<()> {
-    let mut ensemble = Ensemble::new("ui-writing", &[Zab; 3])?;
+    let lines = format!("{SUPERUSER}4lw.commands.whitelist=srvr,mntr,ruok\n");
+    let mut ensemble = Ensemble::with_lines("ui-writing", &[Zab; 3], &lines)?;
     ensemble.serve(&[1, 2, 3])?;
     let mut page = Page::open(&ensemble.address(1), &["--write"])?;
     check_exact_bytes(&mut page)?;

@@ -153,7 +153,7 @@ fn verifiers_stay_hidden_from_the_superuser() {
         assert!(search("ALI", "").contains("alice") && !search("", "27f2").contains("alice"));
         let alice = format!("{users}/alice");
         for (call, path) in
-            [("data", &*alice), ("export", &alice), ("export", &users), ("export", top)]
+            [("data", &*alice), ("export", &*alice), ("export", &*users), ("export", top)]
         {
             let response = ui.call(&json!({"call": call, "path": path}));
             assert!(response.contains(r#""exitCode":5"#), "{call} {path}: {response}");

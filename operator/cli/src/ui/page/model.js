@@ -87,8 +87,6 @@ export function list(/** @type {string} */ path) {
       const names = await call("children", path).finally(() => state.layout++);
       const before = new Set(listing.value ?? names);
       for (const name of names) if (!before.has(name)) changes.add(join(path, name));
-      // The layout must change together with the value.
-      listing.value = names;
       return names;
     };
     const version = [stat.cZxid, stat.cversion, stat.aclVersion].join();

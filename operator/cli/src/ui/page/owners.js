@@ -33,14 +33,15 @@ function queueOf(path) {
   return queues.get(names) ?? [];
 }
 
-/** Returns the cells for the client and its server. @param {string} session */
-function describe(session) {
+/** @type {(first: Node | string, second: string) => HTMLElement} */
+const twoLines = (first, second) => element("div", {}, first, element("span", "note", second));
+
+/** Returns the cells for the session and, if it is known, for its client. */
+function describe(/** @type {string} */ session) {
   const owner = owners.value?.found[session];
-  const lines = (/** @type {string} */ first, /** @type {string} */ second) =>
-    element("div", {}, printable(first), element("span", "note", printable(second)));
-  if (!owner) return [lines(owners.value?.asked.includes(session) ? "Not connected" : "", session)];
-  const client = [owner.pod, owner.address, owner.user].filter(Boolean).join(" · ");
-  return [lines(client, session), owner.server];
+  if (!owner) return [session, owners.value?.asked.includes(session) && "Not connected"];
+  const [name, ...rest] = [owner.pod, owner.address, owner.user].flatMap((it) => it || []);
+  return [twoLines(session, `on ${owner.server}`), twoLines(name, printable(rest.join(" · ")))];
 }
 
 /** Returns the paths whose rows it needs. */
@@ -64,20 +65,19 @@ export function drawOwners() {
   show(byId("owners"), inputs, () => {
     if (entries.length === 0) return [];
     const cells = entries.map((it) => {
-      const [client, server = ""] = describe(it.session);
-      if (queue.length === 0) return [client, server, it.age];
       const name = it.path === path ? printable(nameOf(path)) : link(it.path, nameOf(it.path));
-      const place = element("span", it.place === 1 ? "badge good" : "badge plain", `${it.place}`);
-      return [element("div", "place", place, name), client, server, it.age];
+      const kind = it.place === 1 ? "badge good" : "badge plain";
+      const place = it.place > 0 && element("span", kind, formatCount(it.place));
+      const znode = element("div", "place", place, twoLines(name, `created ${it.age}`));
+      return [znode, ...describe(it.session)];
     });
-    const titles = ["Client and session", owners.value ? "Server" : "", "Created"];
     const length = `${formatCount(queue.length)} in order. The first holds the lock, or leads.`;
     return [
       queue.length ? heading("Queue", element("span", "muted", length)) : heading("Owner"),
-      table(queue.length ? ["Znode", ...titles] : titles, cells),
+      table(["Znode", "Session", owners.value ? "Client" : ""], cells),
       Boolean(owners.error) && element("p", "note", sentence(owners.error)),
     ];
   });
   // A queue of persistent znodes has no owners, so its first row is enough.
-  return entries.length > 0 ? paths : paths.slice(0, 1);
+  return rows.get(paths[0])?.stat && entries.length === 0 ? paths.slice(0, 1) : paths;
 }

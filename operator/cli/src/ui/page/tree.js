@@ -81,9 +81,12 @@ function fillRow(target, { path }) {
   target.ariaSelected = String(path === state.selected);
   if (path === state.selected) tree.setAttribute("aria-activedescendant", target.id);
   const title = descendants === null ? "Children" : "Znodes in the subtree below it";
+  // A long name loses its middle if it ends with a sequence number.
+  const [name, number] = printable(nameOf(path)).split(/(?<=\d{6})(?=\d{4}$)/);
   show(target, [tag, count, title], () => [
     element("span", "arrow"),
-    element("span", { className: "name", title: printable(path) }, printable(nameOf(path))),
+    element("span", { className: "name", title: printable(path) }, name),
+    number && element("span", "sequence", number),
     tag && element("span", problem ? "badge warning" : "badge", tag),
     !!count && element("span", { className: "count", title }, formatCount(count)),
   ]);
@@ -112,6 +115,7 @@ function createRow({ path, depth, note, asks }) {
 /** @param {string} path */
 function confirm(path) {
   confirmed.add(path);
+  listings.delete(path);
   setOpen(path, true);
   state.changed();
 }
