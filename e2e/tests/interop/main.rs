@@ -11,6 +11,7 @@ mod admin_server;
 mod apache_learners;
 mod auth_providers;
 mod backup;
+mod browser;
 mod catching_up;
 mod cleanup_scripts;
 mod clickhouse;
@@ -54,6 +55,7 @@ mod stalled_disk;
 mod standby;
 mod status_page;
 mod test_fixtures;
+mod ui;
 mod zkcli;
 
 mod sasl_clients;
