@@ -62,6 +62,7 @@ fn check_keyboard_and_values(page: &mut Page) -> Result<()> {
     ensure!(browser.evaluate("/Edit|Delete|New child/.test(document.body.innerText)")? == false);
     // A link needs no token in a browser that has had one.
     browser.open("about:blank")?;
+    browser.wait_until("location.href === 'about:blank'")?;
     page.visit("/shop/state/packed")?;
     page.browser.wait_for_text("#value", "gzip, 13 B unpacked Text Hex unpacked text")?;
     page.browser.click(&row("/shop/state/raw"), "raw")?;
