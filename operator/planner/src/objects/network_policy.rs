@@ -69,13 +69,16 @@ pub fn plan(
     let live = policies.iter().copied().find(|it| it.metadata.name == own_name);
     let own = live.filter(|it| objects::is_owned_by_cluster(&json!(it), desired));
     let others = policies.iter().filter(|it| Some(**it) != own);
-    let requested = running.is_empty().then(|| requested_pods(desired));
-    let pods = || running.iter().chain(&requested);
+    let requested = requested_pods(desired);
+    let pods = || running.iter().chain(running.is_empty().then_some(&requested));
     let is_open = |pod: &PodNetwork| !others.clone().any(|it| may_restrict(it, &pod.labels));
     // The members may depend on this policy to reach each other, so it is narrowed, not deleted.
+    let is_restricted = |pod: &PodNetwork| others.clone().any(|it| restricts_all(it, &pod.labels));
+    // A label that is renamed in both the spec and the user's policy must not open the old pods.
+    let stays_narrowed = own.is_some_and(admits_only_listed_peers) && is_restricted(&requested);
     let is_narrowed = spec.network_policy.is_none()
         && own.is_some()
-        && pods().all(|pod| others.clone().any(|it| restricts_all(it, &pod.labels)));
+        && (stays_narrowed || pods().all(is_restricted));
     let is_wanted = match &spec.network_policy {
         Some(settings) => settings.enabled != Some(false),
         None if pods().any(|pod| pod.uses_host_network) => false,
@@ -98,6 +101,13 @@ pub fn plan(
         (settings.client_from, settings.metrics_from) = (Some(Vec::new()), Some(Vec::new()));
     }
     change(render(desired, &settings, spec.backup.is_some(), operator_namespace), own, live)
+}
+
+/// Whether the client port and the metrics port of the operator's policy are closed to others.
+fn admits_only_listed_peers(policy: &NetworkPolicy) -> bool {
+    let rules = policy.spec.iter().flat_map(|spec| spec.ingress.iter().flatten());
+    // The first rule is for the peer ports.
+    rules.skip(1).all(|rule| rule.from.is_some())
 }
 
 /// Returns the next write to the archiver's policy. It admits the same peers to the metrics port as

@@ -255,13 +255,16 @@ fn voter_keeps_its_disk_if_the_spare_node_would_violate_a_spread_constraint() {
         let mut started = spread_over("rack", &changes);
         started.nodes.machines.values_mut().zip(0..).for_each(|(node, rack)| node.rack = rack);
         started.nodes.add_spare("").rack = rack;
-        for quota in [Quota::Nothing, Quota::Pods] {
+        let hand_made = (Quota::Nothing, Disks::HandMade);
+        for (quota, disks) in
+            [(Quota::Nothing, Disks::Local), (Quota::Pods, Disks::Local), hand_made]
+        {
             let mut world = started.clone();
-            world.nodes.quota = quota;
+            (world.nodes.quota, world.nodes.disks) = (quota, disks);
             drain(&mut world, "node-of-x-0");
             run(&mut world, 110);
             let ready = world.condition("Ready").unwrap();
-            let context = format!("{changes} {rack} {quota:?}: {}", ready.message);
+            let context = format!("{changes} {rack} {quota:?} {disks:?}: {}", ready.message);
             assert_eq!(used_nodes(&world).contains("spare-1"), moves, "{context}");
             assert_eq!(volumes(&world) == volumes(&started), !moves, "{context}");
             assert_eq!(ready.message.contains("spread constraint"), !moves, "{context}");

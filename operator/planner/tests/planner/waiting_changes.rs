@@ -237,6 +237,17 @@ fn policy_certificates_and_source_credentials_follow_the_running_revision() {
     check_fields(Hold::Window, |field| fields.iter().any(|it| field.starts_with(it)));
 }
 
+#[test]
+fn label_that_is_renamed_in_the_spec_and_in_the_users_policy_opens_no_port() {
+    let mut setup = Setup::new(&json!({ "pods": { "labels": { "team": "a" } } }), Hold::Window);
+    setup.world.edit(|spec| drop(spec.pods.labels.insert("team".to_owned(), "b".to_owned())));
+    run(&mut setup.world, 3, |_| {});
+    let selector = json!({ "podSelector": { "matchLabels": { "team": "b" } } });
+    let of_user = json!({ "metadata": { "name": "team" }, "spec": selector });
+    setup.write_policy(Some(serde_json::from_value(of_user).unwrap()));
+    assert!(json!(setup.policy)["spec"]["ingress"][1]["from"].is_array());
+}
+
 mod properties {
     use std::cell::OnceCell;
 

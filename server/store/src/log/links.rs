@@ -1,8 +1,8 @@
 //! Hard links that keep the needed log files when a cleanup script deletes their names.
 //!
 //! Apache ZooKeeper starts a log file only at a snapshot or a restart, so scripts keep the newest
-//! three. zab-server starts one whenever the last is full, and can need more than three. Each needed
-//! file therefore has a second name, which no pattern for ZooKeeper's files matches:
+//! three. zab-server starts one whenever the last is full, and can need more than three. Each
+//! needed file therefore has a second name, which no pattern for ZooKeeper's files matches:
 //!
 //! ```text
 //! dataLogDir/zab-links/100000001    version-2/log.100000001

@@ -95,7 +95,7 @@ impl Fixture {
     }
 
     fn run(&self, script: &str) {
-        for directory in self.directories() {
+        for directory in &self.directories()[..=usize::from(self.has_log_dir)] {
             let mut command = Command::new("sh");
             command.args(["-c", script]).current_dir(directory.join("version-2"));
             assert!(command.status().unwrap().success(), "{script}");
@@ -213,7 +213,7 @@ fn link_never_brings_back_the_end_of_the_log() {
     for script in ["rm log.100000008", "rm log.*"] {
         let mut fixture = Fixture::new(false);
         fixture.store = None;
-        fixture.run(&format!("{script} 2> /dev/null; true"));
+        fixture.run(script);
         assert!(fixture.start().is_err(), "{script}");
         assert!(!fixture.in_log("version-2/log.100000008").exists());
     }

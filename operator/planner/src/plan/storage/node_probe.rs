@@ -174,7 +174,8 @@ impl NodeProbes<'_> {
         }));
         let is_spread = |(_, node): &(_, &Node)| full.iter().all(|it| it.allow(node));
         let (has_node, is_skewed) = (nodes.iter().any(is_spread), !nodes.iter().all(is_spread));
-        nodes.retain(|(_, node)| unchecked.iter().all(|it| it.allow(node)));
+        // A Job that is tied to the nodes with volumes would be spread over only those.
+        nodes.retain(is_spread);
         let mut needs = Needs::default();
         let avoided = avoided.iter().filter(|it| it.node().is_some());
         needs.avoided_pods.extend(avoided.map(|it| it.member.pod.as_str()));

@@ -81,7 +81,8 @@ impl World {
         let all = self.list_nodes();
         let is_listed = |node: &str| {
             required.iter().all(|it| all[node].matches(node, it))
-                && self.keeps_spread(node, is_selected_by)
+                // The scheduler counts only the nodes that the pod's affinity allows.
+                && (names("nodeAffinity", node) || self.keeps_spread(node, is_selected_by))
         };
         let avoided = self.pods.keys().filter(|name| names("podAntiAffinity", name));
         let avoided = Vec::from_iter(avoided.filter_map(|name| self.last_node(name)));
