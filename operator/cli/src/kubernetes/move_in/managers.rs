@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::script::{Kubectl, Step, quote};
+use super::script::{Kubectl, Step, one_line, quote};
 use super::source::{Source, items, name, text};
 
 pub(super) const PRAVEGA_KIND: &str = "ZookeeperCluster";
+pub(super) const HELM_KEEP: &str = "helm.sh/resource-policy=keep";
 /// The prefixes of the labels with which Flux marks its objects, and the kinds that own those.
 const FLUX: [(&str, &str); 2] =
     [("helm.toolkit.fluxcd.io", "HelmRelease"), ("kustomize.toolkit.fluxcd.io", "Kustomization")];
@@ -33,7 +34,7 @@ pub(super) fn find(source: &Source, kubectl: Kubectl<'_>) -> BTreeMap<String, Ma
             let sentence = format!(
                 "Helm: do not upgrade or roll back the release {release} before the last step."
             );
-            let keep = Some("helm.sh/resource-policy=keep");
+            let keep = Some(HELM_KEEP);
             found.insert(sentence, Manager { keep, ..Manager::default() });
         }
         let is_applied = items(&object["metadata"]["managedFields"])
@@ -43,7 +44,7 @@ pub(super) fn find(source: &Source, kubectl: Kubectl<'_>) -> BTreeMap<String, Ma
             .and_then(|id| id.split(':').next())
             .or(labels["argocd.argoproj.io/instance"].as_str())
             .or(labels["app.kubernetes.io/instance"].as_str().filter(|_| is_applied));
-        if let Some(application) = application.map(|it| it.replace('_', "/")) {
+        if let Some(application) = application.map(|it| one_line(it).replace('_', "/")) {
             let suspend =
                 vec![format!("argocd app set {} --sync-policy=none", quote(&application))];
             let keep = Some("argocd.argoproj.io/sync-options=Prune=false");

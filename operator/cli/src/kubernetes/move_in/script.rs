@@ -54,6 +54,11 @@ impl Kubectl<'_> {
     }
 }
 
+/// Returns text from the source's objects without line breaks, so that it cannot pass for a command.
+pub(super) fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
 /// Returns `word` as one word of a shell.
 pub(super) fn quote(word: &str) -> String {
     match word.chars().all(|it| it.is_ascii_alphanumeric() || "-_./:=@".contains(it)) {

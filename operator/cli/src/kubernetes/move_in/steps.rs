@@ -7,7 +7,7 @@ use super::addresses::Addresses;
 use super::bootstrap;
 use super::managers;
 use super::manifest::Manifest;
-use super::script::{Kubectl, Step, quote};
+use super::script::{Kubectl, Step, one_line, quote};
 use super::server::{JAAS_KEY, jaas_path};
 use super::settings::JAAS_FILE;
 use super::source::{Source, items, name, text};
@@ -37,7 +37,9 @@ pub(super) fn build(
     let managers = managers::find(source, kubectl);
     let mut steps = Vec::from_iter(managers::retain_claims(source, kubectl));
     if !managers.is_empty() {
-        let list = String::from_iter(managers.keys().map(|sentence| format!("\n- {sentence}")));
+        let list = String::from_iter(
+            managers.keys().map(|sentence| format!("\n- {}", one_line(sentence))),
+        );
         let suspend = managers.values().flat_map(|it| it.suspend.clone());
         let keep = Vec::from_iter(managers.values().filter_map(|it| it.keep));
         steps.push(Step::new(
@@ -51,16 +53,31 @@ pub(super) fn build(
     steps.push(writer.create());
     steps.extend(if manifest.is_standby { writer.promote() } else { writer.copy() });
     steps.extend(writer.keep_pod_names());
+    // Helm's uninstall reads the annotation from its stored manifest, and not from the Service.
+    let uninstall = match managers.values().any(|it| it.keep == Some(managers::HELM_KEEP)) {
+        true => {
+            " `helm uninstall` deletes its Services, so give the applications the new address \
+                 before that."
+        }
+        false => "",
+    };
     steps.push(Step::new(
         format!(
-            "Turn the source off wherever it is declared, so that it never starts again. {} Delete \
+            "Turn the source off wherever it is declared, so that it never starts again.{uninstall} {} Delete \
              the source's PVCs when you have a backup.",
             writer.change_address("If that changes the address of the applications")
         ),
         [],
     ));
+    let resume = Vec::from_iter(managers.values().flat_map(|it| it.resume.clone()));
     let mut way_back = writer.way_back();
-    way_back.commands.extend(managers.into_values().flat_map(|it| it.resume));
+    way_back.commands.extend(resume.clone());
+    if managers.values().any(|it| !it.suspend.is_empty()) {
+        let text = "resume what you have suspended, and restore the sync policy of any application \
+                    of Argo CD.";
+        steps.push(Step::new(format!("Only when the source is turned off, {text}"), resume));
+        way_back.text += &format!(" At the end, {text}");
+    }
     (steps, way_back)
 }
 
@@ -150,6 +167,11 @@ impl Writer<'_> {
     fn copy(&self) -> Vec<Step> {
         let stop = "Stop the source. The applications are without ZooKeeper until their address \
                     leads to the new ensemble, and their sessions end.";
+        let status = self.kubectl.plugin(format!("status {}", self.ensemble));
+        let stop = format!(
+            "{stop} If that takes more than a minute or two, read the cause in `{status}`, or take \
+             the way back."
+        );
         let stop = Step::new(stop, [self.scale(0), self.wait_until_ready()]);
         [stop].into_iter().chain(self.redirect(false)).collect()
     }
@@ -160,10 +182,14 @@ impl Writer<'_> {
             .then(|| Step::new("Point the source's Services at the new ensemble.", commands))
     }
 
+    /// Whether the source keeps its data when it stops.
+    fn is_durable(&self) -> bool {
+        self.source.servers.iter().all(|it| bootstrap::places(it).iter().all(Option::is_some))
+    }
+
     fn promote(&self) -> Vec<Step> {
         let (kubectl, source, set) = (self.kubectl, self.source, self.source.name());
-        let is_durable =
-            source.servers.iter().all(|it| bootstrap::places(it).iter().all(Option::is_some));
+        let is_durable = self.is_durable();
         let strategy = &source.set["spec"]["updateStrategy"];
         let rolls = strategy["type"] != "OnDelete"
             && strategy["rollingUpdate"]["partition"].as_u64().unwrap_or(0) == 0;
@@ -171,20 +197,24 @@ impl Writer<'_> {
         let keeps_majority = voters.count() >= 3 && source.servers.len() == source.pods().len();
         let pause = json!({ "spec": { "minReadySeconds": RESTART_PAUSE_SECONDS } });
         let mut steps = Vec::from_iter(self.redirect(true));
+        // The source's servers find each other through the headless Service, so it cannot be
+        // redirected while they run.
+        let headless = text(&source.set["spec"]["serviceName"]);
+        let lost = self.addresses.lost.iter().map(|it| name(it)).filter(|it| *it != headless);
+        let fixed = Vec::from_iter([headless].into_iter().chain(lost)).join(" or ");
         let direct = format!(
             "Move all clients off the source, because a write that goes directly to it can be lost \
-             when it stops. {}",
+             when it stops. {} Restart those clients now.",
             self.change_address(&format!(
-                "If clients connect to {}.{} or another pod",
+                "If clients connect to {fixed}, or to a pod such as {}.{headless}",
                 source.pods()[0],
-                text(&source.set["spec"]["serviceName"])
             ))
         );
         let has_services = !self.addresses.services.is_empty();
         steps.push(match is_durable && rolls && keeps_majority && has_services {
             true => Step::new(
                 format!(
-                    "{direct} A slow rolling restart moves the clients of the Services, with \
+                    "{direct} A slow rolling restart moves the clients of the other Services, with \
                      their sessions."
                 ),
                 [
@@ -244,15 +274,19 @@ impl Writer<'_> {
         let later =
             "Later, restore a backup of the new ensemble into Apache ZooKeeper. The new PVCs stay.";
         match self.manifest.is_standby {
-            true => Step::new(
-                format!(
-                    "Until the standby is promoted, run these. Stop if the first one fails. {later}"
-                ),
-                [kubectl.plugin(format!("promote {ensemble} --cancel")), start]
-                    .into_iter()
-                    .chain(restore)
-                    .chain([delete]),
-            ),
+            true => {
+                // A source without PVCs would start empty.
+                let start = self.is_durable().then_some(start);
+                let until = match start {
+                    Some(_) => "the standby is promoted",
+                    None => "you scale the source down, WHICH ERASES IT",
+                };
+                let cancel = kubectl.plugin(format!("promote {ensemble} --cancel"));
+                Step::new(
+                    format!("Until {until}, run these. Stop if the first one fails. {later}"),
+                    [cancel].into_iter().chain(start).chain(restore).chain([delete]),
+                )
+            }
             false => Step::new(
                 format!(
                     "Until an application has written to the new ensemble, run these, and restart \
