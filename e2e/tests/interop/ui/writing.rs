@@ -115,6 +115,10 @@ fn check_create_and_acl(page: &mut Page) -> Result<()> {
     page.browser.wait_for_text("#problem", "does not let you read")?;
     page.browser.wait_for_text(&row("/edited/child"), "no access")?;
     page.browser.wait_for_text("#acl", "world:anyone admin ip:192.0.2.1 read")?;
+    page.browser.click("#acl button", "Edit")?;
+    page.browser.fill(EDITOR, "world:anyone:cdrwa")?;
+    submit(page, "Save")?;
+    page.clients.wait(page.client.get_data("/edited/child", Watch::No))?;
 
     // Only the superuser learns who owns a session.
     page.clients.wait(page.client.create("/owned", b"", &[Acl::OPEN], CreateMode::Ephemeral))?;
@@ -134,6 +138,10 @@ fn check_delete(page: &mut Page) -> Result<()> {
     page.browser.fill("dialog input", "byte")?;
     ensure!(page.browser.evaluate("document.querySelector('dialog .primary').disabled")? == true);
     page.browser.fill("dialog input", "bytes")?;
+    page.create("/bytes/late", "")?;
+    page.browser.click("dialog[open] button", "Delete")?;
+    page.browser.wait_for_text("dialog", "This deletes 7 znodes")?;
+    page.browser.wait_for_text("dialog .notice", "more znodes than were shown")?;
     submit(page, "Delete")?;
     ensure!(page.clients.wait(page.client.exists("/bytes", Watch::No))?.is_none());
     page.wait_until_gone(&row("/bytes"))

@@ -33,7 +33,7 @@ pub(crate) struct Server {
 pub(crate) struct Servers {
     pub(crate) all: Vec<Server>,
     /// The servers that did not respond when the command began. They are not asked again.
-    pub(super) missing: Vec<String>,
+    pub(crate) missing: Vec<String>,
     pub(super) chroot: String,
     pub(super) cluster: Option<Cluster>,
     settings: Settings,

@@ -141,7 +141,7 @@ pub(super) fn batch_length(entries: &[VisitedZnode]) -> usize {
         bytes += entry.stat.as_ref().map_or(0, |stat| stat.data_length.unsigned_abs() as usize);
         fits
     };
-    entries.iter().take_while(fits).count()
+    entries.iter().take(WINDOW).take_while(fits).count()
 }
 
 /// Counts and reports the znodes that a recursive command had to leave out.

@@ -64,7 +64,8 @@ pub(super) enum Write {
     Create { data: String, acl: String, is_sequential: bool },
     SetData { data: String, is_gzip: bool, seen: Seen },
     SetAcl { acl: String, seen: Seen },
-    Delete { is_recursive: bool, seen: Seen },
+    // `count` is the number of znodes that the user saw before a recursive delete.
+    Delete { is_recursive: bool, count: Option<u64>, seen: Seen },
 }
 
 /// The fields of the Stat that the user saw before a write.
@@ -187,19 +188,25 @@ impl Backend {
             }
             Write::SetAcl { acl, seen } => {
                 let acl = parse_acl(&acl)?;
-                seen.check(session, &path, false).await?;
+                // Changing an ACL needs no permission to read the znode.
+                let (_, stat) = session.acl(&path).await.explain("read the ACL of", &path)?;
+                seen.compare(&path, &stat, false)?;
                 let changed = session.set_acl(&path, &acl, seen.acl_version).await;
                 changed.explain("set the ACL of", &path)?;
             }
             Write::Delete { .. } if path == "/" => {
                 return Err(Code::Usage.error("the page does not delete the root"));
             }
-            Write::Delete { is_recursive: true, seen } => {
+            Write::Delete { is_recursive: true, count, seen } => {
                 seen.check(session, &path, true).await?;
+                if Some(walk::count(session, &path).await?) > count {
+                    let problem = format!("{path} has more znodes than were shown");
+                    return Err(Code::Conflict.error(problem));
+                }
                 let context = Context { session, console: &self.console, style: Style::Shell };
                 delete::delete_subtree(context, &path, Confirmation { yes: true }).await?;
             }
-            Write::Delete { is_recursive: false, seen } => {
+            Write::Delete { is_recursive: false, seen, .. } => {
                 seen.check(session, &path, false).await?;
                 session.delete(&path, seen.data_version).await.explain("delete", &path)?;
             }
@@ -214,7 +221,11 @@ impl Seen {
     /// misses. `has_no_condition` also checks the version, for a write that cannot.
     async fn check(&self, session: &Session, path: &str, has_no_condition: bool) -> Result<()> {
         let stat = session.stat(path).await.explain("read", path)?;
-        if stat_text::json(&stat)["cZxid"] != self.c_zxid.as_str()
+        self.compare(path, &stat, has_no_condition)
+    }
+
+    fn compare(&self, path: &str, stat: &client::Stat, has_no_condition: bool) -> Result<()> {
+        if stat_text::json(stat)["cZxid"] != self.c_zxid.as_str()
             || has_no_condition && stat.version != self.data_version
         {
             return Err(Code::Conflict.error(format!("{path} has changed since it was shown")));

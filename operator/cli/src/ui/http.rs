@@ -4,6 +4,7 @@
 //! `result` or `error`.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use axum::body::{Body, to_bytes};
@@ -55,14 +56,14 @@ fn file(path: &str) -> Option<(&'static str, &'static str)> {
 /// Accepts connections, and never returns.
 pub(super) async fn serve(mut listener: TcpListener, access: Rc<Access>, backend: Rc<Backend>) {
     loop {
-        let (socket, _) = axum::serve::Listener::accept(&mut listener).await;
+        let (socket, peer) = axum::serve::Listener::accept(&mut listener).await;
         // Otherwise the last chunk of a response can wait for the acknowledgement of the first.
         let _ = socket.set_nodelay(true);
         let (access, backend) = (Rc::clone(&access), Rc::clone(&backend));
         let service = hyper::service::service_fn(move |request| {
             let (access, backend) = (Rc::clone(&access), Rc::clone(&backend));
             async move {
-                let mut response = route(request, &access, backend).await.into_response();
+                let mut response = route(request, peer, &access, backend).await.into_response();
                 for (name, value) in [
                     (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
                     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -79,6 +80,7 @@ pub(super) async fn serve(mut listener: TcpListener, access: Rc<Access>, backend
 
 async fn route(
     request: Request<Incoming>,
+    peer: SocketAddr,
     access: &Access,
     backend: Rc<Backend>,
 ) -> Result<Response, Refusal> {
@@ -88,7 +90,7 @@ async fn route(
             file(request.uri().path()).ok_or((StatusCode::NOT_FOUND, "not found"))?;
         return Ok(([(header::CONTENT_TYPE, kind)], text).into_response());
     }
-    access.check_token(request.headers())?;
+    access.check_token(request.headers(), peer)?;
     let body = to_bytes(Body::new(request.into_body()), BODY_BYTES_MAX).await;
     let body = body.map_err(|_| (StatusCode::PAYLOAD_TOO_LARGE, "the request is too large"))?;
     let call: Call =

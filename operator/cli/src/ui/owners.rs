@@ -38,7 +38,8 @@ impl Owners {
         Self { endpoint, timeout, kubernetes, discovery: Mutex::default() }
     }
 
-    /// Returns the client of each session that is connected to a server that responds.
+    /// Returns the client of each session that is connected to a server that responds. A session
+    /// is null if all servers have responded without it.
     pub(super) async fn find(&self, sessions: &[String]) -> Result<Value> {
         let mut slot = self.discovery.lock().await;
         let is_usable = |it: &Discovery| it.is_complete || it.at.elapsed() < DISCOVERY_INTERVAL;
@@ -54,9 +55,9 @@ impl Owners {
         let ids = sessions.join(",");
         let parameters = [("ids", ids.as_str())];
         let ask = |it| servers.get::<Vec<Client>>(it, SESSIONS_PATH, &parameters, self.timeout);
-        let mut found = Map::new();
-        for (server, answer) in servers.all.iter().zip(join_all(servers.all.iter().map(ask)).await)
-        {
+        let (mut found, answers) = (Map::new(), join_all(servers.all.iter().map(ask)).await);
+        let has_all = servers.missing.is_empty() && answers.iter().all(Result::is_ok);
+        for (server, answer) in servers.all.iter().zip(answers) {
             // The lines with a zxid are about earlier connections.
             for client in answer.into_iter().flatten().filter(|it| it.after_zxid < 0) {
                 let Client { session, address, user, .. } = client;
@@ -67,6 +68,9 @@ impl Owners {
             }
         }
         discovery.is_complete = sessions.iter().all(|session| found.contains_key(session));
+        for session in sessions.iter().filter(|_| has_all) {
+            found.entry(session).or_insert(Value::Null);
+        }
         Ok(found.into())
     }
 }

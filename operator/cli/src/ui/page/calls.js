@@ -28,7 +28,7 @@
  * @property {string[]} children
  * @property {Data} data
  * @property {Acl} acl
- * @property {Record<string, Owner | undefined>} owners
+ * @property {Record<string, Owner | null | undefined>} owners
  * @property {number} count
  * @property {{sizes: {path: string, znodes: number, bytes: number}[], skipped: number}} measure
  * @property {{skipped: number}} search

@@ -19,6 +19,9 @@ dialog.oninput = () => {
 dialog.onkeydown = (event) => {
   if (event.key === "Escape" && hasInput) event.preventDefault();
 };
+dialog.oncancel = (event) => {
+  if (hasInput) event.preventDefault();
+};
 window.onbeforeunload = (event) => {
   if (dialog.open && hasInput) event.preventDefault();
 };
@@ -55,6 +58,8 @@ function open(title, verb, content, submit) {
       problem.textContent = sentence(error);
     }
     main.disabled = false;
+    // A disabled button loses the focus, and Escape would then bypass the dialog.
+    if (dialog.open) (form.querySelector("textarea") ?? main).focus();
     // The user's own change shows at once, however large the parent is.
     for (const listing of listings.values()) if (listing.nextAt < Infinity) listing.nextAt = 0;
     state.changed();
@@ -161,24 +166,26 @@ export function deleteZnode(path, seen) {
   const question = element("p", {}, isRecursive ? "Counting…" : "This cannot be undone.");
   const name = element("input", { spellcheck: false });
   const check = isRecursive && field(`Type ${printable(nameOf(path))} to confirm`, name);
+  let count = 0;
+  const recount = async () => {
+    count = await call("count", path);
+    question.textContent = `This deletes ${formatZnodes(count)}, and cannot be undone.`;
+  };
   const main = open(`Delete ${path}`, "Delete", [question, check], async () => {
-    await call("delete", path, { isRecursive, seen });
+    try {
+      await call("delete", path, { isRecursive, count, seen });
+    } catch (error) {
+      if (isRecursive && hasCode(error, CONFLICT)) await recount();
+      throw error;
+    }
     go(parentOf(path));
   });
   main.className = "primary danger";
   if (!isRecursive) return;
-  let isCounted = false;
   const update = () => {
-    main.disabled = !isCounted || name.value !== nameOf(path);
+    main.disabled = count === 0 || name.value !== nameOf(path);
   };
   name.oninput = update;
   update();
-  call("count", path).then(
-    (count) => {
-      question.textContent = `This deletes ${formatZnodes(count)}, and cannot be undone.`;
-      isCounted = true;
-      update();
-    },
-    (error) => question.replaceChildren(sentence(error)),
-  );
+  recount().then(update, (error) => question.replaceChildren(sentence(error)));
 }

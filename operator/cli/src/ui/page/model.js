@@ -68,7 +68,7 @@ export class Resource {
     } catch (error) {
       if (!hasCode(error, UNAVAILABLE)) Object.assign(this, { value: undefined, error, version });
     }
-    this.nextAt = Date.now() + (version === this.version ? pauseMs : RETRY_MS);
+    this.nextAt = Date.now() + (version === this.version ? pauseMs : Math.max(pauseMs, RETRY_MS));
     state.changed();
   }
 }

@@ -39,7 +39,8 @@ const twoLines = (first, second) => element("div", {}, first, element("span", "n
 /** Returns the cells for the session and, if it is known, for its client. */
 function describe(/** @type {string} */ session) {
   const owner = owners.value?.found[session];
-  if (!owner) return [session, owners.value?.asked.includes(session) && "Not connected"];
+  const absence = owner === null ? "Not connected" : "Unknown: a server does not respond";
+  if (!owner) return [session, owners.value?.asked.includes(session) && absence];
   const [name, ...rest] = [owner.pod, owner.address, owner.user].flatMap((it) => it || []);
   return [twoLines(session, `on ${owner.server}`), twoLines(name, printable(rest.join(" · ")))];
 }
