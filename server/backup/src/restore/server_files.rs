@@ -21,6 +21,9 @@ use crate::error::{Error, Result};
 /// Only the last transaction is needed, for its digest and its time. This fits a large one.
 const HISTORY_BYTES: usize = 8 << 20;
 
+/// The file in which a member of an ensemble of zab-servers has the ensemble id.
+const ENSEMBLE_ID: &str = "zab-ensemble";
+
 /// What to do with the files of one member of a larger ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnsembleMember {
@@ -63,7 +66,7 @@ impl ServerState {
 pub fn read_server(volumes: &Volumes<'_>, member: EnsembleMember) -> Result<ServerState> {
     let (data, log) = volumes.search()?;
     let before = (listing(&data)?, listing(&log)?);
-    // Only the members of an ensemble record their epoch.
+    // A standalone Apache ZooKeeper records no epoch.
     let has_epoch = data.join("currentEpoch").exists();
     let recovered = recover(&data, &log, has_epoch);
     let refuse = |problem: &str| Err(Error::NotRestorable(format!("{} {problem}", data.display())));
@@ -74,7 +77,13 @@ pub fn read_server(volumes: &Volumes<'_>, member: EnsembleMember) -> Result<Serv
     if recovered.report.quarantined.is_some() || !recovered.trusted {
         return refuse("has the files of a server that waits for a resync. Use another server's");
     }
-    if has_epoch && member == EnsembleMember::Refuse && count_servers(&recovered) != 1 {
+    let is_zab_server = log.join(LOG_MARKER).exists() || data.join(placement::RESTORED).exists();
+    let is_member = match count_servers(&recovered) {
+        // The first snapshot of zab-server has no members, but only an ensemble has an id.
+        0 if is_zab_server => data.join(ENSEMBLE_ID).exists(),
+        servers => has_epoch && servers != 1,
+    };
+    if is_member && member == EnsembleMember::Refuse {
         return refuse(
             "has the files of one member of an ensemble, which can lack acknowledged writes. Follow \
              the running ensemble with a standby (fromZooKeeper). If these files are all that is \
@@ -86,8 +95,7 @@ pub fn read_server(volumes: &Volumes<'_>, member: EnsembleMember) -> Result<Serv
     }
     // The recovery has checked the log of a zab-server against its marker. A leader's snapshot is
     // ahead of the log, and so is one at the start of an epoch.
-    let may_end_early = log.join(LOG_MARKER).exists()
-        || data.join(placement::RESTORED).exists()
+    let may_end_early = is_zab_server
         || (has_epoch && (member == EnsembleMember::Accept || recovered.last.counter() == 0));
     if recovered.recent.is_empty() && recovered.report.transactions_replayed == 0 && !may_end_early
     {
