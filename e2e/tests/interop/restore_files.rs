@@ -95,9 +95,10 @@ fn only_a_member_of_a_larger_ensemble_needs_the_option() {
     for kind in [Java, Zab] {
         let ensemble = Ensemble::new("members", &[kind; 3]).unwrap();
         restore_members(kind.name(), ensemble, &Program::of(kind).unwrap()).unwrap();
-        // Pravega's operator runs a single server in this way.
-        let mut single =
-            Ensemble::with_lines("single", &[kind], "standaloneEnabled=false\n").unwrap();
+        // Pravega's operator runs a single server in this way. Only a later snapshot of zab-server
+        // shows that it is alone.
+        let lines = "standaloneEnabled=false\n-Dzookeeper.snapCount=50\n";
+        let mut single = Ensemble::with_lines("single", &[kind], lines).unwrap();
         single.serve(&[1]).unwrap();
         let expected = write(&single.address(1)).unwrap();
         for _ in 0..2 {
