@@ -82,7 +82,7 @@ fn check_queue(page: &mut Page, ensemble: &Ensemble) -> Result<()> {
     }
     let expect = |page: &mut Page, name: &str, user: &str, index: usize, id| {
         let session = holders[index].session().map_or(0, |it| it.id);
-        let text = format!("{session:#x} on {} 127.0.0.1 {user}", ensemble.address(id));
+        let text = format!("{session:#x} on {} 127.0.0.1 digest:{user}", ensemble.address(id));
         page.browser.wait_for_text("#owners tbody tr", &text)?;
         page.browser.wait_for_text("#owners tbody tr", &format!("1 {name}"))
     };

@@ -128,7 +128,8 @@ impl Backend {
                 // The sort is stable, so the root stays ahead of a child of the same size.
                 rows.reverse();
                 rows.sort_by_key(|(_, size)| Reverse(size.memory()));
-                let rows = rows.iter().take(1 + LARGEST_COUNT).map(|(path, Size { znodes, bytes })| {
+                rows.truncate(1 + LARGEST_COUNT);
+                let rows = rows.iter().map(|(path, Size { znodes, bytes })| {
                     json!({"path": path, "znodes": znodes, "bytes": bytes})
                 });
                 json!({"sizes": Vec::from_iter(rows), "skipped": skipped.failed()})

@@ -281,10 +281,11 @@ pub(super) fn proxy(results: &Results) -> String {
 
 pub(super) fn find(results: &Results) -> String {
     let Some(first) = results.find.first() else { return String::new() };
+    let cell = |times_ms: Vec<f64>| format!("{}{}", median_time(&times_ms), spread(&times_ms));
     let rows = results.find.iter().map(|search| {
-        let time = spread(&each(&search.rounds, |it| it.duration_ms));
+        let time = cell(each(&search.rounds, |it| it.duration_ms));
         let peak = search.rounds.iter().map(|it| it.peak_bytes).max().unwrap_or(0);
-        let p99 = [0, 1].map(|index| spread(&each(&search.rounds, |it| it.p99_ms[index])));
+        let p99 = [0, 1].map(|index| cell(each(&search.rounds, |it| it.p99_ms[index])));
         format!("`{}` | {time} | {} | {}", search.option, bytes(peak as f64), p99.join(" | "))
     });
     format!(

@@ -38,7 +38,7 @@ function setRows(list, template, items, fill) {
   while (list.children.length < items.length) {
     list.append(byId(template).content.firstElementChild.cloneNode(true));
   }
-  items.forEach((item, index) => fill(list.children[index], item));
+  for (const [index, item] of items.entries()) fill(list.children[index], item);
 }
 
 function formatCount(count) {
