@@ -39,9 +39,8 @@ macro_rules! topics {
 
 topics! {
     adoption bad_revision bootstrap drift fencing from_backup from_volume
-    invalid_spec maintenance nodes
-    observers password recovery rollout scaling standby status storage tls windows write_loss
-    zones
+    invalid_spec maintenance nodes observers password recovery rollout scaling standby status
+    storage tls windows write_loss zones
 }
 
 #[test]
