@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::browser::{Browser, TIMEOUT};
 
-const DESKTOP: (u32, u32) = (1000, 745);
+const DESKTOP: (u32, u32) = (1000, 775);
 const PHONE: (u32, u32) = (360, 1000);
 
 /// The name and the value of a znode. The page must show neither.
