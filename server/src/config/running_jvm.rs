@@ -71,7 +71,12 @@ impl Jvm {
         let (program, arguments) = words.split_first()?;
         let name = fs::read_to_string(directory.join("comm")).ok()?;
         let arguments = arguments.iter().map(|it| ("its command line", it.clone())).collect();
-        (program.ends_with("java") || name == "java\n").then_some(Self { directory, arguments })
+        (program.ends_with("java") || name == "java\n").then_some(())?;
+        // A child has its parent's command line until it starts its own program, and may soon exit.
+        let status = fs::read_to_string(directory.join("status")).ok()?;
+        let parent = status.lines().find_map(|it| it.strip_prefix("PPid:"))?.trim();
+        let of_parent = fs::read(directory.with_file_name(parent).join("cmdline"));
+        (strings(&of_parent.unwrap_or_default()) != words).then_some(Self { directory, arguments })
     }
 
     /// Returns the path under which we see the JVM's `path`. It may be in a container.
