@@ -54,7 +54,7 @@ impl Kubectl<'_> {
     }
 }
 
-/// Returns text from the source's objects without line breaks, so that it cannot pass for a command.
+/// Returns the text of an object without line breaks, so that it cannot pass for a command.
 pub(super) fn one_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
