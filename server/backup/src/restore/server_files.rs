@@ -77,10 +77,13 @@ pub fn read_server(volumes: &Volumes<'_>, member: EnsembleMember) -> Result<Serv
     if recovered.report.quarantined.is_some() || !recovered.trusted {
         return refuse("has the files of a server that waits for a resync. Use another server's");
     }
-    let is_zab_server = log.join(LOG_MARKER).exists() || data.join(placement::RESTORED).exists();
+    let is_restored = data.join(placement::RESTORED).exists();
+    let is_zab_server = log.join(LOG_MARKER).exists() || is_restored;
+    // A standalone zab-server stays in epoch 0, unless a restore has raised it.
+    let was_elected = recovered.epochs.current.0 > 0 && !is_restored;
     let is_member = match count_servers(&recovered) {
-        // The first snapshot of zab-server has no members, but only an ensemble has an id.
-        0 if is_zab_server => data.join(ENSEMBLE_ID).exists(),
+        // The first snapshot of zab-server has no members, and a new or mixed ensemble no id.
+        0 if is_zab_server => was_elected || data.join(ENSEMBLE_ID).exists(),
         servers => has_epoch && servers != 1,
     };
     if is_member && member == EnsembleMember::Refuse {
