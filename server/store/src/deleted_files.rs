@@ -96,7 +96,7 @@ impl Maintenance {
             }
             result = result.and(copied);
         }
-        result.and(self.files.sync_dir(Dir::Log))
+        if restored.is_empty() { result } else { result.and(self.files.sync_dir(Dir::Log)) }
     }
 
     fn copy_back(&self, dir: Dir, name: &str, open: Option<&OpenFile>) -> Result<()> {
