@@ -21,9 +21,9 @@ const ALL: [u8; 3] = [1, 2, 3];
 const KEEP_THREE: &str =
     "for kind in log snapshot; do ls -t $kind.* | tail -n +4 | xargs rm -f; done";
 const GREP_LOG: &str = "ls -t | grep log | tail -n +4 | xargs rm -f";
-/// The ensemble has been quiet for eight days.
-const BY_AGE: &str =
-    "find .. -type f -exec touch -c -d '8 days ago' {} + && find .. -type f -mtime +7 -delete";
+/// The ensemble has been quiet for eight days. The server may purge a file that `find` has listed.
+const BY_AGE: &str = "find .. -ignore_readdir_race -type f -exec touch -c -d '8 days ago' {} + && \
+                      find .. -ignore_readdir_race -type f -mtime +7 -delete";
 const ZK_CLEANUP: &str = "set -f; $CLEANUP .. .. -n 3";
 
 /// The writes that go to one znode. Each batch has its own, so that a gap in the log shows.
