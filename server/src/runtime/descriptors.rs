@@ -48,6 +48,7 @@ pub fn client_connections_max(
     shards: u16,
 ) -> usize {
     let Some(limit) = open_files_max else { return configured };
+    let limit = limit - (store::open_logs_max(open_files_max) - store::OPEN_LOGS_MIN);
     // At least one is left, because 0 would mean unlimited.
     let limit = limit.saturating_sub(SHARD_DESCRIPTORS * u64::from(shards - 1)).max(1);
     let left = usize::try_from(limit - RESERVED_DESCRIPTORS.min(limit / 2)).unwrap_or(usize::MAX);
@@ -68,6 +69,7 @@ mod tests {
             (500, Some(1024), 500),
             (5000, Some(1024), 768),
             (0, Some(100), 50),
+            (0, Some(65_536), 64_288),
             (0, None, 0),
             (7, None, 7),
         ] {

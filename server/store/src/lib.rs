@@ -98,6 +98,7 @@ pub use disk::{Dir, Disk, File};
 pub use downgrade::downgrade;
 pub use empty_snapshot::trust_empty_snapshot;
 pub use error::{ADVICE, Defect, Error, FORGET_COMMAND, Result};
+pub use log::needed_files::{OPEN_LOGS_MIN, open_logs_max};
 pub use maintenance::retention::SNAPSHOTS_MIN;
 pub use maintenance::spool_file::SpoolFile;
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};

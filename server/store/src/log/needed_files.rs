@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rustix::process::{Resource, getrlimit};
 use zab::Zxid;
 
 use crate::disk::Dir;
@@ -16,9 +17,15 @@ use crate::log::log_marker::MARKER;
 use crate::log::reader::logs;
 use crate::log::segment;
 
-/// The most log files that are kept open, because clients need the file descriptors. Only a link or
-/// a new snapshot can replace an older file.
-const OPEN_LOGS_MAX: usize = 32;
+/// Returns the most log files that are kept open, given the limit on file descriptors. Only a link
+/// or a new snapshot can replace an older file. A burst of writes can leave many small files.
+#[must_use]
+pub fn open_logs_max(open_files_max: Option<u64>) -> u64 {
+    open_files_max.map_or(u64::MAX, |it| it / 64).clamp(OPEN_LOGS_MIN, 4096)
+}
+
+/// The log files that are kept open with any limit.
+pub const OPEN_LOGS_MIN: u64 = 32;
 
 /// A file that the next startup needs.
 #[derive(Debug)]
@@ -74,10 +81,11 @@ impl NeededFiles {
     /// Adds a file that has just got its name.
     pub(crate) fn add(&self, files: &Files, key: (Dir, Zxid), name: &str) {
         let file = NeededFile { name: name.to_owned(), open: files.open(key.0, name).ok() };
+        let open_max = open_logs_max(getrlimit(Resource::Nofile).current) as usize;
         let mut needed = self.lock();
         let replaced = needed.insert(key, file);
         let logs = needed.range_mut((Dir::Log, Zxid::ZERO)..);
-        let oldest = logs.rev().nth(OPEN_LOGS_MAX).and_then(|(_, it)| it.open.take());
+        let oldest = logs.rev().nth(open_max).and_then(|(_, it)| it.open.take());
         // Closing a deleted file frees its blocks, which can take long.
         drop((needed, replaced, oldest));
     }

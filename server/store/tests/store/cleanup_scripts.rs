@@ -170,6 +170,17 @@ fn running_server_restores_its_files_and_continues() {
 }
 
 #[test]
+fn burst_of_small_log_files_is_restored() {
+    let mut fixture = Fixture::new(false);
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    // The fixture has six files already.
+    fixture.write_files(store::open_logs_max(limit).min(50) as usize - 6);
+    fixture.run(EVERYTHING);
+    fixture.restore();
+    fixture.assert_complete();
+}
+
+#[test]
 fn restored_epochs_are_the_last_saved_ones() {
     let mut fixture = Fixture::new(false);
     let epochs = Epochs { accepted: Epoch(7), current: Epoch(1) };
