@@ -6,7 +6,6 @@
 //!
 //! The remaining modules are utilities that all three share.
 
-pub mod background;
 pub mod http;
 pub mod promtool;
 pub mod scratch;

@@ -6,7 +6,6 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use client::Watch;
-use e2e::background::Background;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::proxy::LocalProxy;
@@ -14,6 +13,7 @@ use e2e::local::server::{self, Kind, Program, Server, Setup, TIMEOUT};
 use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
 use e2e::workload::{self, Outcome, Plan};
+use testkit::background::Background;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

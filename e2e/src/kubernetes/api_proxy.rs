@@ -408,7 +408,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::background::Background;
+    use testkit::background::Background;
 
     /// The API server uses chunked encoding for all but small objects.
     #[test]

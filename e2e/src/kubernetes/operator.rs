@@ -15,11 +15,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::background::Background;
 use crate::kubernetes::api_proxy::{ApiProxy, Upstream};
 use crate::kubernetes::evidence::{LEASE_EXPIRED, UNEXPECTED_EXIT};
 use crate::local::process::{Process, command};
 use crate::scratch::free_port;
+use testkit::background::Background;
 
 /// The delay before an operator that exited is restarted.
 const RESTART_DELAY: Duration = Duration::from_millis(100);

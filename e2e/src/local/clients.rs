@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use client::{Client, Config, Error, ErrorCode, Event, EventType, Events, Session};
 use tokio::task::JoinHandle;
 
-use crate::background::Background;
+use testkit::background::Background;
 
 /// How long to wait for a response or a watch event before the test fails.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use proxy::{Proxy, Stats, Upstream};
 
-use crate::background::Background;
+use testkit::background::Background;
 
 /// A proxy on a free loopback port. Dropping it closes its connections.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use anyhow::{Context as _, Result};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::background::Background;
 use crate::workload::{self, Outcome, Plan};
+use testkit::background::Background;
 
 /// The running workload.
 #[derive(Debug)]

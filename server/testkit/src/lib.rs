@@ -1,6 +1,7 @@
 //! testkit: test support that several crates share. It has a seeded random generator, transaction
 //! generators, a raw client, the protocol conformance suite, port allocation, a process launcher, a
-//! certificate authority, a disk with fault injection, and servers for S3 and Azure.
+//! TCP forwarder, a certificate authority, a disk with fault injection, and servers for S3 and
+//! Azure.
 //!
 //! Only tests and the simulator depend on this crate. All randomness comes from a seed, so every
 //! failure is reproducible.
@@ -18,6 +19,10 @@ pub mod disk;
 pub mod pki;
 
 mod ports;
+
+pub mod background;
+
+pub mod forwarder;
 
 pub mod namespace;
 

@@ -12,11 +12,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::raw_client::exchange;
+pub use crate::wait::TIMEOUT;
 use crate::wait::poll_for;
-
-/// The timeout for any wait on a server. It is far above the normal duration, to allow for a JVM on
-/// a busy machine.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout of a four-letter word.
 pub const WORD_TIMEOUT: Duration = Duration::from_secs(5);

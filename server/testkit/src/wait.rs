@@ -1,9 +1,14 @@
 //! Polls for a condition with a timeout. The timeout error includes the last failure.
 
+use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+
+/// The timeout for any wait on a server. It is far above the normal duration, to allow for a JVM on
+/// a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The interval for checks that run a command, such as kubectl.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,6 +38,20 @@ pub fn poll_for<T>(
     check: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
     poll(timeout, FAST_POLL_INTERVAL, what, check)
+}
+
+/// Waits for a connection, whose reads then wait for at most [`TIMEOUT`]. It leaves `listener`
+/// nonblocking.
+///
+/// # Errors
+/// Fails after [`TIMEOUT`].
+pub fn accept(listener: &TcpListener) -> Result<TcpStream> {
+    listener.set_nonblocking(true)?;
+    let what = format!("a connection to {}", listener.local_addr()?);
+    let stream = poll_for(TIMEOUT, &what, || Ok(Some(listener.accept()?.0)))?;
+    // On macOS, a connection inherits the mode of its listener.
+    stream.set_nonblocking(false).and(stream.set_read_timeout(Some(TIMEOUT)))?;
+    Ok(stream)
 }
 
 fn poll<T>(

@@ -19,13 +19,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::background::Background;
 use e2e::kubernetes::fixture::TIMEOUT;
 use e2e::local::process::{Process, command};
 use e2e::scratch::{Scratch, free_port};
 use e2e::wait::wait_for;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rustix::process::Signal;
+use testkit::background::Background;
 
 use api_server::ApiServer;
 

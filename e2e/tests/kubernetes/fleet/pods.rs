@@ -11,12 +11,13 @@ use api::lost_servers::{LOST_SERVERS_PATH, Query};
 use axum::Router;
 use axum::http::Uri;
 use axum::routing::get;
-use e2e::background::Background;
 use e2e::kubernetes::fixture::TIMEOUT;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind;
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream};
+use testkit::background::Background;
+use testkit::forwarder::Forwarder;
+use tokio::net::TcpListener;
 
 use crate::api_server::ApiServer;
 
@@ -47,9 +48,10 @@ pub(crate) fn serve_recorded_endpoints(background: &Background) -> Result<Ensemb
         }
         let lost = ensemble.running(id)?.http_get(LOST_SERVERS_PATH)?.1;
         router = router.route(LOST_SERVERS_PATH, get(move |uri| respond_after_wait(uri, lost)));
-        let bind = |port| background.runtime().block_on(TcpListener::bind((address(id), port)));
-        background.runtime().spawn(axum::serve(bind(7000)?, router).into_future());
-        background.runtime().spawn(forward(bind(2181)?, ensemble.address(id)));
+        let listener = background.runtime().block_on(TcpListener::bind((address(id), 7000)))?;
+        background.runtime().spawn(axum::serve(listener, router).into_future());
+        let forwarder = Forwarder::to(ensemble.address(id).parse()?);
+        Forwarder { address: (address(id), 2181).into(), ..forwarder }.start(background)?;
     }
     Ok(ensemble)
 }
@@ -67,14 +69,6 @@ async fn respond_after_wait(uri: Uri, response: String) -> String {
 /// Returns the number of requests that wait for a change of the lost servers.
 pub(crate) fn open_requests() -> usize {
     Arc::strong_count(&OPEN_REQUESTS) - 1
-}
-
-async fn forward(listener: TcpListener, server: String) -> Result<()> {
-    loop {
-        let (mut client, _) = listener.accept().await?;
-        let mut server = TcpStream::connect(&server).await?;
-        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-    }
 }
 
 fn namespace_of(nth: usize) -> String {

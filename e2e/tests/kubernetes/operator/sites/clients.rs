@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use client::{Client, Config, Options, Tls, Watch};
-use e2e::background::Background;
 use e2e::commands::Kubectl;
 use e2e::local::clients::Clients;
 use e2e::scratch::Scratch;
 use e2e::trust_file::TrustFile;
 use e2e::workload::{Plan, run_trusting};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use testkit::background::Background;
 
 use super::site::Place;
 use crate::common::{NAME, entry};

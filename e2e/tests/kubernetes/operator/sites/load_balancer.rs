@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use e2e::background::Background;
-use tokio::io::{AsyncReadExt as _, copy_bidirectional};
-use tokio::net::{TcpListener, TcpStream};
+use testkit::background::Background;
+use testkit::forwarder::{Forwarder, Handling};
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 /// How often a target's health is checked. A restart takes longer.
@@ -50,10 +50,15 @@ impl LoadBalancer {
         let (host, background) = (route.local_addr()?.ip(), Background::new()?);
         let state = Arc::<Mutex<State>>::default();
         for port in ports {
-            let (runtime, target) = (background.runtime(), SocketAddr::new(node, port));
-            let listener = runtime.block_on(TcpListener::bind((host, port)))?;
-            runtime.spawn(check_health(target, state.clone()));
-            runtime.spawn(forward(listener, target, state.clone()));
+            let (target, state) = (SocketAddr::new(node, port), state.clone());
+            background.runtime().spawn(check_health(target, state.clone()));
+            let forwarder = Forwarder { address: (host, port).into(), ..Forwarder::to(target) };
+            forwarder.start_with(&background, move |from| {
+                let state = state.lock().unwrap();
+                let is_dropped = state.dropped.iter().any(|it| from.to_string().starts_with(it));
+                let is_routed = state.routes(port) && !is_dropped;
+                if is_routed { Handling::Forward } else { Handling::Discard }
+            })?;
         }
         Ok(Self { host, state, _background: background })
     }
@@ -71,23 +76,5 @@ async fn check_health(target: SocketAddr, state: Arc<Mutex<State>>) {
             }
         }
         sleep(CHECK_EVERY).await;
-    }
-}
-
-async fn forward(listener: TcpListener, target: SocketAddr, state: Arc<Mutex<State>>) {
-    while let Ok((mut client, from)) = listener.accept().await {
-        let is_routed = {
-            let state = state.lock().unwrap();
-            let is_dropped = state.dropped.iter().any(|it| from.to_string().starts_with(it));
-            state.routes(target.port()) && !is_dropped
-        };
-        tokio::spawn(async move {
-            if !is_routed {
-                return client.read_to_end(&mut Vec::new()).await.map(drop);
-            }
-            let mut server = TcpStream::connect(target).await?;
-            client.set_nodelay(true).and(server.set_nodelay(true))?;
-            copy_bidirectional(&mut client, &mut server).await.map(drop)
-        });
     }
 }

@@ -1,10 +1,11 @@
 //! Commands do not wait for a hung server while another one answers.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+
+use testkit::background::Background;
+use testkit::forwarder::{Forwarder, Handling};
 
 use super::setup::{Store, count, standalone};
 use crate::command::run;
@@ -18,52 +19,47 @@ struct Relay {
     address: String,
     /// The bytes that are left.
     budget: Arc<AtomicUsize>,
+    _background: Background,
 }
 
 impl Relay {
     /// With `is_balancer`, only one connection hangs, as behind a load balancer.
     fn start(server: &Server, bytes: usize, is_balancer: bool) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let address = listener.local_addr().expect("the port is bound").to_string();
-        let (target, budget) = (server.address.clone(), Arc::new(AtomicUsize::new(bytes)));
-        let shared = Arc::clone(&budget);
-        std::thread::spawn(move || {
-            for (number, client) in listener.incoming().flatten().enumerate() {
-                let Ok(server) = TcpStream::connect(&target) else { return };
-                let has_hung = number > 0 && shared.load(Ordering::SeqCst) == 0;
-                let unlimited = (is_balancer && has_hung).then(|| Arc::new(usize::MAX.into()));
-                let budget = unlimited.unwrap_or_else(|| Arc::clone(&shared));
-                std::thread::spawn(move || relay(&client, &server, &budget));
-            }
-        });
-        Self { address, budget }
+        let (background, budget) =
+            (Background::new().expect("a runtime starts"), Arc::new(AtomicUsize::new(bytes)));
+        let (shared, mut is_first) = (Arc::clone(&budget), true);
+        let choose = move |_| {
+            let has_hung = !std::mem::take(&mut is_first) && shared.load(Ordering::SeqCst) == 0;
+            if is_balancer && has_hung { Handling::Forward } else { hang_after(shared.clone()) }
+        };
+        let forwarder = Forwarder::to(server.address.parse().expect("it is an address"));
+        let address =
+            forwarder.start_with(&background, choose).expect("the port is free").to_string();
+        Self { address, budget, _background: background }
     }
 }
 
-fn relay(mut client: &TcpStream, mut server: &TcpStream, budget: &AtomicUsize) {
-    std::thread::scope(|scope| {
-        scope.spawn(move || {
-            let _ = std::io::copy(&mut client, &mut server);
-            server.shutdown(Shutdown::Both)
-        });
-        let mut buffer = [0; 1024];
-        while let Ok(bytes @ 1..) = server.read(&mut buffer) {
-            let spend = |left: usize| Some(left.saturating_sub(bytes));
-            if budget.fetch_update(Ordering::SeqCst, Ordering::SeqCst, spend) < Ok(bytes) {
-                return;
-            }
-            let _ = client.write_all(&buffer[..bytes]);
+fn hang_after(budget: Arc<AtomicUsize>) -> Handling {
+    let mut is_hung = false;
+    Handling::FilterInbound(Box::new(move |bytes| {
+        if is_hung {
+            return false;
         }
-        let _ = client.shutdown(Shutdown::Both);
-    });
+        let spend = |left: usize| Some(left.saturating_sub(bytes.len()));
+        let left = budget.fetch_update(Ordering::SeqCst, Ordering::SeqCst, spend).unwrap_or(0);
+        is_hung = left < bytes.len();
+        bytes.truncate(left);
+        true
+    }))
 }
 
 #[test]
 fn commands_leave_a_server_that_hangs_before_or_during_a_response() {
     let data = "x".repeat(100_000);
     let check = |server: &Server, bytes, is_balancer, is_backup| {
-        let relay = Relay::start(server, bytes, is_balancer).address;
-        let all = if is_balancer { relay } else { format!("{relay},{}", server.address) };
+        let relay = Relay::start(server, bytes, is_balancer);
+        let other = if is_balancer { String::new() } else { format!(",{}", server.address) };
+        let all = format!("{}{other}", relay.address);
         let (store, started) = (Store::new(), Instant::now());
         if is_backup {
             store.create(server, &["--server", &all]).success();
