@@ -87,10 +87,10 @@ impl Workspace {
     /// Returns the innermost package that contains a file.
     #[must_use]
     pub fn owner(&self, path: &str) -> Option<&Package> {
-        let holds = |it: &&Package| {
+        let contains = |it: &&Package| {
             path.strip_prefix(it.directory.as_str()).is_some_and(|rest| rest.starts_with('/'))
         };
-        self.packages.iter().filter(holds).max_by_key(|it| it.directory.len())
+        self.packages.iter().filter(contains).max_by_key(|it| it.directory.len())
     }
 
     /// Whether a file or directory exists at `path`.

@@ -94,7 +94,7 @@ impl Session {
     }
 
     /// Whether the data of `path` is the password verifier of a stored user.
-    pub(crate) fn holds_verifier(&self, path: &str) -> bool {
+    pub(crate) fn contains_verifier(&self, path: &str) -> bool {
         let absolute = self.absolute(path);
         absolute.strip_prefix(tree::path::USERS).is_some_and(|rest| rest.starts_with('/'))
     }

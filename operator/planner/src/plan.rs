@@ -372,7 +372,7 @@ fn next_steps(
         site_lock::plan(context, rollout, builder);
         site_gate::report(context, builder);
     }
-    context.tls.plan_rest(context.holds(), rollout.phase == phase::Phase::Complete, builder);
+    context.tls.plan_rest(context.restrictions(), rollout.phase == phase::Phase::Complete, builder);
     volumes
 }
 

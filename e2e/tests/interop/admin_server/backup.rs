@@ -44,7 +44,7 @@ fn read(clients: &Clients, server: &Server) -> TreeDump {
 }
 
 #[track_caller]
-fn assert_holds(clients: &Clients, server: &Server, expected: &TreeDump) {
+fn assert_tree(clients: &Clients, server: &Server, expected: &TreeDump) {
     tree_dump::ensure_same(("expected", expected), ("found", &read(clients, server))).unwrap();
 }
 
@@ -69,8 +69,8 @@ fn snapshot_of_each_kind_of_server_is_restored_on_the_other() {
     assert_eq!(snapshot(zab).status, 429);
 
     assert_eq!(restore_and_wait(zab, &files[0].body), restore_and_wait(java, &files[1].body));
-    assert_holds(&clients, zab, &trees[0]);
-    assert_holds(&clients, java, &trees[1]);
+    assert_tree(&clients, zab, &trees[0]);
+    assert_tree(&clients, java, &trees[1]);
     assert_eq!([java, zab].map(|server| restore(server, b"early").status), [429, 429]);
     assert_eq!(get(zab, "monitor").json()["restore_rate_limited_count"], 1);
 }
@@ -87,10 +87,10 @@ fn restore_keeps_the_replaced_data_and_survives_a_crash() {
         let reply = restore(&zab.server, damaged);
         assert!(reply.status == 500 && reply.text().contains("unchanged"), "{}", reply.text());
     }
-    assert_holds(&clients, &zab.server, &replaced);
+    assert_tree(&clients, &zab.server, &replaced);
 
     restore_and_wait(&zab.server, &file);
-    assert_holds(&clients, &zab.server, &saved);
+    assert_tree(&clients, &zab.server, &saved);
     let after = create(&clients, &zab.server, "/after");
     let data = zab.server.data_directory();
     let kept = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
@@ -100,7 +100,7 @@ fn restore_keeps_the_replaced_data_and_survives_a_crash() {
         zab.server.kill().unwrap();
         change();
         zab.server = Server::serve_standalone(Zab, zab.scratch.path(), "").unwrap();
-        assert_holds(&clients, &zab.server, expected);
+        assert_tree(&clients, &zab.server, expected);
     };
     restart(&|| (), &after);
     let undo = || {
@@ -121,7 +121,7 @@ fn restore_works_after_the_files_were_moved_away() {
     let files = zab.server.data_directory().join("version-2");
     fs::rename(files, zab.scratch.path().join("moved")).unwrap();
     restore_and_wait(&zab.server, &file);
-    assert_holds(&clients, &zab.server, &saved);
+    assert_tree(&clients, &zab.server, &saved);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn ensemble_is_restored_through_a_standalone_server() {
         copy_files(&standalone.server.data_directory().join("version-2"), &files);
     }
     start(&mut ensemble);
-    assert_holds(&clients, ensemble.running(1).unwrap(), &saved);
+    assert_tree(&clients, ensemble.running(1).unwrap(), &saved);
     create(&clients, ensemble.running(2).unwrap(), "/after");
     ensemble.ensure_same_tree(&clients, &[1, 2, 3]).unwrap();
 }

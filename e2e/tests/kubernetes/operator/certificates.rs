@@ -58,7 +58,7 @@ impl<'a> Scenario<'a> {
         format!("{NAME}-client.{}.svc", self.kubectl.namespace())
     }
 
-    /// Waits until `is_reached` holds for the resource, and returns the resource. Meanwhile, it
+    /// Waits until `is_reached` is true for the resource, and returns the resource. Meanwhile, it
     /// passes each new CA bundle on to the writer.
     fn wait(&self, what: &str, is_reached: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut passed_on = None;

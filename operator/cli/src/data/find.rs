@@ -132,7 +132,7 @@ async fn match_data(
     pattern: &Regex,
 ) -> client::Result<Option<Stat>> {
     let stat = entry.stat.clone()?;
-    if session.holds_verifier(&entry.path) {
+    if session.contains_verifier(&entry.path) {
         return Ok(None);
     }
     let (data, stat) = match stat.data_length {

@@ -76,7 +76,7 @@ impl Ensemble {
         }
     }
 
-    /// Whether the ensemble is ready, or lacks only what the spec holds back: a fenced server or a
+    /// Whether the ensemble is ready, or lacks only what the spec postpones: a fenced server or a
     /// paused rollout.
     pub(super) fn is_settled(&self) -> bool {
         let is_suspended = self.shows(Reason::Fenced) || self.shows(Reason::RolloutPaused);

@@ -71,8 +71,8 @@ impl Redactor {
             }
             (_, value) => {
                 let is_hidden = match &*value {
-                    Value::String(text) => holds_secret(key, text),
-                    Value::Number(number) => holds_secret(key, &number.to_string()),
+                    Value::String(text) => contains_secret(key, text),
+                    Value::Number(number) => contains_secret(key, &number.to_string()),
                     _ => false,
                 };
                 if is_hidden { self.mask(value) } else { self.object(value) }
@@ -87,7 +87,7 @@ impl Redactor {
             return value.to_string();
         }
         let line = |line: &str| match line.split_once('=') {
-            Some((key, value)) if holds_secret(key.trim(), value.trim()) => {
+            Some((key, value)) if contains_secret(key.trim(), value.trim()) => {
                 self.remember(value.trim());
                 format!("{key}={MASK}")
             }
@@ -112,7 +112,7 @@ impl Redactor {
 }
 
 /// Also detects the secret of a misspelled key, and one in the place of its path.
-fn holds_secret(key: &str, value: &str) -> bool {
+fn contains_secret(key: &str, value: &str) -> bool {
     // The keys of all secrets have a dot, and searching for a similar key is slow.
     let intended = match key.contains('.').then(|| server_keys::complaint(key, "")) {
         Some(Some(Complaint::Misspelled(known))) => known,

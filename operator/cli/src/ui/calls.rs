@@ -108,7 +108,7 @@ impl Backend {
                 names.sort_unstable();
                 names.into()
             }
-            Read::Data if session.holds_verifier(path) => {
+            Read::Data if session.contains_verifier(path) => {
                 return Err(Code::Denied.error("the password verifier of a user is never shown"));
             }
             Read::Data => {

@@ -24,7 +24,7 @@ pub fn is_accepted(live: &Value, wanted: &Value) -> bool {
     recorded.is_some_and(|recorded| recorded == fingerprint(live, wanted))
 }
 
-/// Returns the merge patch after which [`is_accepted`] holds. `stored` must be the API server's
+/// Returns the merge patch after which [`is_accepted`] is true. `stored` must be the API server's
 /// response to the write of `wanted`, so that it has no manual edit.
 pub fn acceptance_patch(stored: &Value, wanted: &Value) -> Value {
     let annotations = json!({ STORED_ANNOTATION: fingerprint(stored, wanted) });

@@ -84,11 +84,11 @@ string_enum! {
 string_enum! {
     /// The status of a condition.
     ConditionStatus {
-        /// The condition holds.
+        /// The condition is true.
         True,
-        /// The condition does not hold.
+        /// The condition is false.
         False,
-        /// The operator cannot determine whether the condition holds.
+        /// The operator cannot determine whether the condition is true.
         Unknown,
     }
 }
@@ -108,7 +108,7 @@ pub enum Property {
     Progressing,
     /// The wait can last for days without a change of the servers, so leadership may move.
     Steady,
-    /// The wait holds no other work back, so unfinished work beside it gets its own deadline.
+    /// The wait blocks no other work, so unfinished work beside it gets its own deadline.
     Background,
 }
 

@@ -154,7 +154,7 @@ impl Validity {
         now.as_second() >= self.renewal_time_s(days)
     }
 
-    /// Returns the Unix time from which [`Self::needs_renewal`] holds.
+    /// Returns the Unix time from which [`Self::needs_renewal`] is true.
     pub fn renewal_time_s(self, days: i64) -> i64 {
         let lifetime = self.seconds().min(days.saturating_mul(86_400));
         self.not_before.as_second() + lifetime - lifetime / 3

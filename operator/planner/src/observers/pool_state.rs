@@ -7,7 +7,7 @@ use crate::crd::spec::Mode;
 use crate::model::pool::DesiredPool;
 use crate::model::reasons::Reason;
 use crate::observed::server::Server;
-use crate::plan::gate::{Gate, Holds};
+use crate::plan::gate::{Gate, Restrictions};
 use crate::plan::step::{Step, Wait};
 use crate::plan::{Report, window};
 
@@ -35,8 +35,8 @@ pub struct PoolState {
 }
 
 impl PoolState {
-    /// Returns what the spec holds back from the observers.
-    pub fn holds<'a>(&self, voters: &'a Report) -> Holds<'a> {
+    /// Returns what the spec postpones for the observers.
+    pub fn restrictions<'a>(&self, voters: &'a Report) -> Restrictions<'a> {
         let Report { desired, view, ages, closed, rollout, .. } = voters;
         let is_skipped =
             |nonce: &str, used: &str| window::is_skipped(nonce, self.has_status().then_some(used));
@@ -45,7 +45,7 @@ impl PoolState {
                 || is_skipped(&self.pool.skip_window_nonce, &self.recorded.own_skip_window_nonce);
         let mut revisions = rollout.templates.values();
         let revision = revisions.find(|it| Some(it.name()) == rollout.last_good.as_deref());
-        Holds {
+        Restrictions {
             desired,
             view,
             ages,
@@ -58,7 +58,7 @@ impl PoolState {
     /// Returns the gate for the observers.
     pub fn gate<'a>(&'a self, voters: &'a Report) -> Gate<'a> {
         Gate {
-            holds: self.holds(voters),
+            restrictions: self.restrictions(voters),
             servers: &self.servers,
             is_pool: true,
             voters: voters.all_servers().collect(),

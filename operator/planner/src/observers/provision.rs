@@ -227,7 +227,7 @@ fn next_zone<'a>(
     let is_done = |server: &Server| server.runs(revision.name()) && server.is_up();
     let mut in_new = state.servers.iter().filter(|server| is_new(&server.member.zone));
     let gate = state.gate(voters);
-    if gate.holds.check(Disruption::Revision, None).is_err() {
+    if gate.restrictions.check(Disruption::Revision, None).is_err() {
         let is_repair = |it: &&Server| gate.permit(Disruption::Revision, it).is_ok();
         let mut zones = state.servers.iter().filter(is_repair).map(|server| &server.member.zone);
         return zones.find(|zone| !is_new(zone));
@@ -288,7 +288,7 @@ fn report_progress(
     state: &mut PoolState,
 ) {
     report_blocked_observers(voters, state);
-    let holds = state.holds(voters);
+    let restrictions = state.restrictions(voters);
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let down: Vec<String> = staying().filter_map(Server::problem).collect();
     let (all, new) = (staying().count(), staying().filter(|it| it.runs(revision.name())).count());
@@ -300,7 +300,7 @@ fn report_progress(
         state.wait(Reason::MembersDown, message);
     }
     if let (Err(Blocker::Window(closed)), pending @ 1..) =
-        (holds.check(Disruption::Revision, None), stale.max(outdated))
+        (restrictions.check(Disruption::Revision, None), stale.max(outdated))
     {
         let pending = counted(pending, "observer");
         state.wait(
@@ -315,7 +315,7 @@ fn report_progress(
         state.wait(Reason::RollingRestart, message);
     } else if outdated > 0 {
         let due = format!("A restart is pending for {}", counted(outdated, "observer"));
-        let (reason, detail) = match holds.check(Disruption::RolloutRestart, None) {
+        let (reason, detail) = match restrictions.check(Disruption::RolloutRestart, None) {
             Err(_) => (Reason::RolloutPaused, "but spec.rollout.paused of the ZabCluster is true"),
             Ok(()) => (Reason::RollingRestart, "one at a time"),
         };

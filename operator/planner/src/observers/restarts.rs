@@ -36,7 +36,7 @@ pub(super) fn updates(
     });
     let has_turn = || zone_in_turn(voters, observed, state) == Some(zone);
     match has_new_revision && !is_interrupted || has_turn() {
-        true if state.holds(voters).closed.is_none() => Updates::Rolling,
+        true if state.restrictions(voters).closed.is_none() => Updates::Rolling,
         _ => Updates::OnDelete,
     }
 }
@@ -44,10 +44,9 @@ pub(super) fn updates(
 /// Returns the restarts of outdated observers that are down, while Kubernetes may restart none.
 pub(super) fn repairs(voters: &Report, observed: &Inventory, state: &PoolState) -> Vec<Step> {
     let gate = state.gate(voters);
-    let outdated = state
-        .servers
-        .iter()
-        .filter(|server| gate.holds.closed.is_some() && is_outdated(observed, state, server));
+    let outdated = state.servers.iter().filter(|server| {
+        gate.restrictions.closed.is_some() && is_outdated(observed, state, server)
+    });
     let restart = |server: &Server| {
         let permit = gate.permit(Disruption::Revision, server).ok()?;
         Some(Step::restart_pod(permit, server.live_pod()?, "it is down and outdated"))
@@ -70,7 +69,7 @@ fn zone_in_turn<'a>(
     observed: &Inventory,
     state: &'a PoolState,
 ) -> Option<&'a ZoneName> {
-    state.holds(voters).check(Disruption::RolloutRestart, None).ok()?;
+    state.restrictions(voters).check(Disruption::RolloutRestart, None).ok()?;
     let staying = || state.servers.iter().filter(|server| state.wants_pod(&server.member.pod));
     let outdated = || staying().filter(|server| is_outdated(observed, state, server));
     let has_begun = |server: &&Server| {

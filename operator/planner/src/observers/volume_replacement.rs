@@ -58,13 +58,13 @@ pub(super) fn plan(
     // The status must have the change first. A revert would otherwise not look like an edit.
     let may_act = is_idle && state.recorded.storage.as_ref() == Some(&state.pool.classes);
     let (gate, server) = (state.gate(voters), change.next(None));
-    let hold = gate.holds.check(change.disruption(server), server);
+    let allowed = gate.restrictions.check(change.disruption(server), server);
     // A recreated StatefulSet gets the newest revision, which would continue a rollout that waits.
     let is_rolling = state.servers.iter().any(|server| server.runs_other_than(revision.name()));
-    let repairs = if hold.is_err() && is_rolling { Vec::new() } else { change.repair(true) };
+    let repairs = if allowed.is_err() && is_rolling { Vec::new() } else { change.repair(true) };
     let next = match repairs.is_empty() {
         false if may_act => Ok(Next::changing(repairs, "replacing the PVCs that were never bound")),
-        _ => hold.and_then(|()| {
+        _ => allowed.and_then(|()| {
             may_act.then_some(()).ok_or_else(|| Blocker::new("waiting for other changes"))?;
             let server = movable_server(voters, observed, revision, state, &change)?;
             change.advance(&gate, (server, true), &probe)

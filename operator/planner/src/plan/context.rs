@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::gate::Holds;
+use super::gate::Restrictions;
 use super::membership::Membership;
 use super::revisions::LastGood;
 use super::step::Leader;
@@ -147,13 +147,13 @@ impl<'a> PlanContext<'a> {
         self.servers.iter().find(|server| server.is_fenced() || directed == Some(server.member.id))
     }
 
-    /// Returns what the spec holds back from the voters.
-    pub fn holds(&self) -> Holds<'a> {
+    /// Returns what the spec postpones for the voters.
+    pub fn restrictions(&self) -> Restrictions<'a> {
         let Self { desired, view, ages, .. } = *self;
         let recorded = self.inventory.recorded.rollout.as_ref().map(|it| &*it.skip_window_nonce);
         let is_skipped = window::is_skipped(&desired.rollout.skip_window_nonce, recorded);
         let (closed, revision) = (self.closed.filter(|_| !is_skipped), Some(self.target));
-        Holds { desired, view, ages, is_fenced: self.fenced().is_some(), closed, revision }
+        Restrictions { desired, view, ages, is_fenced: self.fenced().is_some(), closed, revision }
     }
 
     /// Returns the standby, unless a promotion has given the ensemble its own voters.

@@ -173,10 +173,10 @@ impl Blocker {
     }
 }
 
-/// What the spec holds back. A rollout asks before it changes a template, because Kubernetes may
+/// What the spec postpones. A rollout asks before it changes a template, because Kubernetes may
 /// create a pod from that template at any time.
 #[derive(Clone, Copy)]
-pub struct Holds<'a> {
+pub struct Restrictions<'a> {
     /// The desired state of the ensemble.
     pub desired: &'a Desired,
     /// The state of the quorum.
@@ -191,7 +191,7 @@ pub struct Holds<'a> {
     pub revision: Option<&'a Revision>,
 }
 
-impl Holds<'_> {
+impl Restrictions<'_> {
     /// Checks that the spec allows `disruption` now, for `server` or else for a healthy server.
     ///
     /// # Errors
@@ -234,8 +234,8 @@ impl Holds<'_> {
 
 /// The state that the gate judges, for the voters or for one pool.
 pub struct Gate<'a> {
-    /// What the spec holds back.
-    pub holds: Holds<'a>,
+    /// What the spec postpones.
+    pub restrictions: Restrictions<'a>,
     /// The servers of the group.
     pub servers: &'a [Server],
     /// Whether those are observers, which count towards no majority.
@@ -257,9 +257,9 @@ impl Gate<'_> {
     /// Fails with the first rule that the disruption must wait for.
     pub fn permit(&self, disruption: Disruption, server: &Server) -> Result<Permit, Blocker> {
         use Disruption as D;
-        self.holds.check(disruption, Some(server))?;
+        self.restrictions.check(disruption, Some(server))?;
         self.check_priority(disruption, server)?;
-        let (view, id) = (self.holds.view, server.member.id);
+        let (view, id) = (self.restrictions.view, server.member.id);
         match disruption {
             D::PreferredZone | D::RequestedTransfer | D::TieBreaker => self.check_quorum()?,
             D::Unfence | D::WithoutQuorum | D::Recovery | D::Unneeded => {
@@ -303,7 +303,7 @@ impl Gate<'_> {
     /// Fails as [`majority::check_deletion`] does.
     pub fn check_deletion(&self, leaving: &[ServerId]) -> Result<(), Shortfall> {
         let voters = self.voters.iter().copied();
-        majority::check_deletion(self.holds.view, self.suspects_write_loss, voters, leaving)
+        majority::check_deletion(self.restrictions.view, self.suspects_write_loss, voters, leaving)
     }
 
     fn check_priority(&self, disruption: Disruption, server: &Server) -> Result<(), Blocker> {
@@ -334,11 +334,11 @@ impl Gate<'_> {
 
     fn check_restart(&self, server: &Server) -> Result<(), Blocker> {
         self.check_quorum()?;
-        majority::check_restart(self.holds.view, server.member.id)?;
+        majority::check_restart(self.restrictions.view, server.member.id)?;
         self.check_template(server)?;
-        let seconds = self.holds.desired.rollout.min_ready_seconds;
+        let seconds = self.restrictions.desired.rollout.min_ready_seconds;
         let up = self.others(server).filter(|it| it.has_vote && it.is_up());
-        match up.map(|it| (self.holds.seconds_left(it, seconds), it.member.id)).max() {
+        match up.map(|it| (self.restrictions.seconds_left(it, seconds), it.member.id)).max() {
             Some((left @ 1.., server)) => {
                 Err(Blocker::Settling { server, seconds, left: Duration::from_secs(left) })
             }
@@ -349,8 +349,9 @@ impl Gate<'_> {
     /// New volumes take long to fill, so all other servers must be healthy, also those that crash.
     fn check_all_settled(&self, server: &Server) -> Result<(), Blocker> {
         for other in self.others(server) {
-            let (id, seconds) = (other.member.id, settling_seconds(self.holds.desired, other));
-            if !other.is_up() || self.holds.seconds_left(other, seconds) > 0 {
+            let (id, seconds) =
+                (other.member.id, settling_seconds(self.restrictions.desired, other));
+            if !other.is_up() || self.restrictions.seconds_left(other, seconds) > 0 {
                 let detail = format!("waiting until server {id} has been up for {seconds} s");
                 return Err(Blocker::new(detail));
             }
@@ -359,7 +360,7 @@ impl Gate<'_> {
     }
 
     fn check_quorum(&self) -> Result<(), Blocker> {
-        match self.holds.view {
+        match self.restrictions.view {
             QuorumView::Healthy(_) => Ok(()),
             _ => Err(Blocker::new("waiting for the quorum to be confirmed")),
         }

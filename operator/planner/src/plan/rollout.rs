@@ -69,7 +69,7 @@ impl RolloutState {
         let rollout = (!self.phase.is_at_rest()).then_some(Change::Rollout);
         let members = (*context.membership != Membership::InSync).then_some(Change::Members);
         Gate {
-            holds: context.holds(),
+            restrictions: context.restrictions(),
             servers: context.servers,
             is_pool: false,
             voters: context.all_servers().collect(),
@@ -115,16 +115,18 @@ pub fn assess(context: &PlanContext<'_>) -> RolloutState {
         last_good.is_none() || (!all_healthy && context.inventory.recorded.rollout.is_none());
     let is_running = context.desired.mode == Mode::Running;
     let has_no_turn = |server: &Server| match stale.contains(&server.member.id) {
-        true => cordon::holds(context, server),
+        true => cordon::blocks_restart(context, server),
         false => server.is_up() || !server.has_vote,
     };
-    let hold = context.holds().check(Disruption::Revision, None).err();
+    let blocker = context.restrictions().check(Disruption::Revision, None).err();
     let phase = match halt(context, &target, unproven) {
         Some(halt) => Phase::Halted(halt),
         None if stale.is_empty() && !unproven && first => Phase::Bootstrapping,
         None if stale.is_empty() && !unproven => Phase::Complete,
-        None if hold == Some(Blocker::Paused) => Phase::Paused(Pause::Rollout),
-        None if !is_running || hold == Some(Blocker::Fenced) => Phase::Paused(Pause::Maintenance),
+        None if blocker == Some(Blocker::Paused) => Phase::Paused(Pause::Rollout),
+        None if !is_running || blocker == Some(Blocker::Fenced) => {
+            Phase::Paused(Pause::Maintenance)
+        }
         None if unproven && restart_order::waits_for_window(context) => Phase::WaitingForWindow,
         None if !stale.is_empty() && context.servers.iter().all(has_no_turn) => Phase::Cordoned,
         None => Phase::Rolling,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::gate::{Disruption, Holds};
+use super::gate::{Disruption, Restrictions};
 use super::revisions::LastGood;
 use super::step::PlanBuilder;
 use crate::crd::spec::{ClientTlsMode, Mode};
@@ -97,8 +97,13 @@ impl TlsState {
     /// Adds the waits, and the steps that refresh volumes. Those steps come last, because they
     /// change pods that other steps name by version. `is_rolled_out` says whether all voters run
     /// the target revision.
-    pub fn plan_rest(&self, holds: Holds<'_>, is_rolled_out: bool, builder: &mut PlanBuilder) {
-        let desired = holds.desired;
+    pub fn plan_rest(
+        &self,
+        restrictions: Restrictions<'_>,
+        is_rolled_out: bool,
+        builder: &mut PlanBuilder,
+    ) {
+        let desired = restrictions.desired;
         let is_running = desired.mode == Mode::Running;
         let is_pending = self.stage != desired.servers.tls && is_running;
         if let Some(plan) = &self.certificates {
@@ -117,8 +122,8 @@ impl TlsState {
             }
         }
         if is_pending && is_rolled_out && desired.problem.is_none() {
-            let hold = holds.check(Disruption::Revision, None).err();
-            let reason = hold.and_then(|it| it.wait_reason()).unwrap_or(Reason::TlsChanging);
+            let blocker = restrictions.check(Disruption::Revision, None).err();
+            let reason = blocker.and_then(|it| it.wait_reason()).unwrap_or(Reason::TlsChanging);
             builder.wait(reason, self.pending_message(desired));
         }
     }

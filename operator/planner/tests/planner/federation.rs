@@ -140,7 +140,7 @@ impl Federation {
         }
     }
 
-    /// Runs the operators until `is_done` holds.
+    /// Runs the operators until `is_done` is true.
     pub(crate) fn run_until(&mut self, mut is_done: impl FnMut(&Self) -> bool) {
         for _ in 0..400 {
             self.run_for(5);

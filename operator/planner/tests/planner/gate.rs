@@ -12,7 +12,7 @@ use planner::observed::quorum_view::QuorumView;
 use planner::observed::server::ServerState;
 use planner::plan::Report;
 use planner::plan::gate::Disruption::{self, *};
-use planner::plan::gate::{Blocker, Change, Gate, Holds, Permit};
+use planner::plan::gate::{Blocker, Change, Gate, Permit, Restrictions};
 use planner::plan::window::Closed;
 
 use crate::majority::{run, running, view};
@@ -90,7 +90,14 @@ impl State {
         let closed = has("closed").then_some(Closed { until: None });
         let changes = [("rolling", Change::Rollout), ("scaling", Change::Members)];
         let gate = Gate {
-            holds: Holds { desired, view, ages, is_fenced: has("fenced"), closed, revision: None },
+            restrictions: Restrictions {
+                desired,
+                view,
+                ages,
+                is_fenced: has("fenced"),
+                closed,
+                revision: None,
+            },
             servers,
             is_pool: has("pool"),
             voters: servers.iter().collect(),
@@ -110,7 +117,7 @@ impl State {
 }
 
 #[test]
-fn spec_holds_back_only_what_can_wait() {
+fn spec_postpones_only_what_can_wait() {
     let healthy = State::new();
     healthy.blocks(&[]);
     let member = &healthy.report.servers[2].member;

@@ -22,13 +22,13 @@ use crate::spec_edits::{Edit, Schema};
 use crate::world::{World, WorldPod, key};
 
 #[derive(Clone, Copy, Debug)]
-enum Hold {
+enum Wait {
     Window,
     Pause,
     Halt,
 }
 
-const HOLDS: [Hold; 3] = [Hold::Window, Hold::Pause, Hold::Halt];
+const WAITS: [Wait; 3] = [Wait::Window, Wait::Pause, Wait::Halt];
 
 /// Returns the specs that the edits start from. The user's NetworkPolicy selects the second.
 fn specs() -> [Value; 4] {
@@ -56,7 +56,7 @@ struct Setup {
 }
 
 impl Setup {
-    fn new(spec: &Value, hold: Hold) -> Self {
+    fn new(spec: &Value, wait: Wait) -> Self {
         let mut world = World::new(spec.clone());
         world.put_certificate("clients", "client-ca", 90);
         world.put_certificate("a", "other-ca", 90);
@@ -64,20 +64,20 @@ impl Setup {
         let mut setup = Self { world, policy: None };
         setup.write_policy(None);
         (0..30).for_each(|_| setup.reconcile());
-        setup.world.edit(|spec| match hold {
-            Hold::Window => {
+        setup.world.edit(|spec| match wait {
+            Wait::Window => {
                 let window = json!([{ "schedule": "0 2 * * SAT", "durationMinutes": 60 }]);
                 spec.rollout.windows = serde_json::from_value(window).unwrap();
             }
-            Hold::Pause => spec.rollout.paused = true,
-            Hold::Halt => {
+            Wait::Pause => spec.rollout.paused = true,
+            Wait::Halt => {
                 (spec.image.tag, spec.rollout.member_timeout_seconds) =
                     (Some("bad".to_owned()), 10);
             }
         });
         (0..10).for_each(|_| setup.reconcile());
         let is_halted = setup.world.status().rollout.unwrap().phase == RolloutPhase::Halted;
-        assert_eq!(is_halted, matches!(hold, Hold::Halt), "{spec}");
+        assert_eq!(is_halted, matches!(wait, Wait::Halt), "{spec}");
         setup
     }
 
@@ -152,8 +152,8 @@ fn check_config_maps(world: &World, revision: &Revision, is_same_source: bool) {
     let mounts = revision.pods["spec"]["containers"][0]["volumeMounts"].as_array().unwrap();
     // Once a server runs the new revision, it needs the credentials, and the others follow it.
     let revisions = world.pods.values().filter(|pod| !pod.is_bad()).map(|pod| &pod.revision);
-    let is_held = is_same_source && BTreeSet::from_iter(revisions).len() == 1;
-    for path in words.filter_map(|word| Some(word.split_once("=/")?.1)).filter(|_| is_held) {
+    let is_blocked = is_same_source && BTreeSet::from_iter(revisions).len() == 1;
+    for path in words.filter_map(|word| Some(word.split_once("=/")?.1)).filter(|_| is_blocked) {
         let is_mounted = mounts.iter().any(|it| it["mountPath"] == format!("/{path}"));
         assert!(is_mounted, "the members ConfigMap names /{path}, which is not mounted");
     }
@@ -212,11 +212,11 @@ fn check_connection_secret(world: &World, pod: &WorldPod) {
 }
 
 /// Applies each edit of the selected fields to each spec, and reports all that fail.
-fn check_fields(hold: Hold, is_selected: impl Fn(&str) -> bool) {
+fn check_fields(wait: Wait, is_selected: impl Fn(&str) -> bool) {
     let (schema, mut failed, mut changed) = (Schema::new(), Vec::new(), BTreeSet::new());
     let edits = Vec::from_iter(schema.edits().into_iter().filter(|it| is_selected(&it.field)));
     for (index, spec) in specs().iter().enumerate() {
-        let setup = Setup::new(spec, hold);
+        let setup = Setup::new(spec, wait);
         for edit @ Edit { field, value } in &edits {
             let Some(spec) = schema.apply(&setup.world.cluster.spec, edit) else { continue };
             changed.insert(field);
@@ -234,12 +234,12 @@ fn check_fields(hold: Hold, is_selected: impl Fn(&str) -> bool) {
 #[test]
 fn policy_certificates_and_source_credentials_follow_the_running_revision() {
     let fields = ["/pods/labels", "/pods/template", "/tls/client", "/bootstrap/fromZooKeeper/sasl"];
-    check_fields(Hold::Window, |field| fields.iter().any(|it| field.starts_with(it)));
+    check_fields(Wait::Window, |field| fields.iter().any(|it| field.starts_with(it)));
 }
 
 #[test]
 fn label_that_is_renamed_in_the_spec_and_in_the_users_policy_opens_no_port() {
-    let mut setup = Setup::new(&json!({ "pods": { "labels": { "team": "a" } } }), Hold::Window);
+    let mut setup = Setup::new(&json!({ "pods": { "labels": { "team": "a" } } }), Wait::Window);
     setup.world.edit(|spec| drop(spec.pods.labels.insert("team".to_owned(), "b".to_owned())));
     run(&mut setup.world, 3, |_| {});
     let selector = json!({ "podSelector": { "matchLabels": { "team": "b" } } });
@@ -256,7 +256,7 @@ mod properties {
     #[test]
     #[ignore = "takes 15 s; the stage histories runs it"]
     fn running_revision_keeps_working_after_an_edit_of_any_field() {
-        HOLDS.into_iter().for_each(|hold| check_fields(hold, |_| true));
+        WAITS.into_iter().for_each(|wait| check_fields(wait, |_| true));
     }
 
     thread_local! {
@@ -270,12 +270,12 @@ mod properties {
         /// The edits are of one block, because the fields of a block depend on each other.
         #[test]
         fn running_revision_keeps_working_after_several_edits(
-            (spec, hold) in (0..4_usize, 0..3_usize),
+            (spec, wait) in (0..4_usize, 0..3_usize),
             block in prop::sample::select(&["/tls", "/pods", "/bootstrap/fromZoo", "/"][..]),
             picks in prop::collection::vec(any::<prop::sample::Index>(), 2..6),
         ) {
-            let start = || Setup::new(&specs()[spec], HOLDS[hold]);
-            let setup = SETUPS.with(|setups| setups[spec][hold].get_or_init(start).clone());
+            let start = || Setup::new(&specs()[spec], WAITS[wait]);
+            let setup = SETUPS.with(|setups| setups[spec][wait].get_or_init(start).clone());
             let schema = Schema::new();
             let mut edits = schema.edits();
             edits.retain(|edit| edit.field.starts_with(block));

@@ -78,7 +78,7 @@ fn invalid_window_names_its_field_and_opens_no_other_window() {
 }
 
 #[test]
-fn site_that_waits_for_its_window_holds_no_lock_and_delays_no_other_site() {
+fn site_that_waits_for_its_window_takes_no_lock_and_delays_no_other_site() {
     let mut all = running(&[2, 2, 1]);
     let updated = |all: &crate::federation::Federation, site: usize| {
         all.worlds[site].pods.values().filter(|pod| pod.image.ends_with(":v2")).count()

@@ -13,7 +13,7 @@ use crate::plan::timing;
 
 /// Whether the restart of `server` on the target revision waits. One that moves it to other nodes
 /// does not, and neither does the restart of a server that is not healthy.
-pub fn holds(context: &PlanContext<'_>, server: &Server) -> bool {
+pub fn blocks_restart(context: &PlanContext<'_>, server: &Server) -> bool {
     let (inventory, nodes) = (context.inventory, &context.inventory.nodes);
     let Some(name) = server.node().filter(|_| server.is_up() && !server.is_flapping()) else {
         return false;

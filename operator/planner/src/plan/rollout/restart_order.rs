@@ -28,18 +28,18 @@ pub fn disruption(context: &PlanContext<'_>, last_good: Option<&str>) -> Disrupt
 /// Whether all remaining restarts on a new revision wait for a maintenance window. A rollout first
 /// waits for the voter that it has restarted.
 pub fn waits_for_window(context: &PlanContext<'_>) -> bool {
-    let (holds, target) = (context.holds(), context.target_name);
+    let (restrictions, target) = (context.restrictions(), context.target_name);
     let mut left = context.servers.iter().filter(|it| {
         it.runs_other_than(target) || timing::is_pod_overdue_on_other_revision(context, it, target)
     });
-    let is_held = |server| holds.check(Disruption::Revision, Some(server)).is_err();
+    let is_blocked = |server| restrictions.check(Disruption::Revision, Some(server)).is_err();
     let is_finishing =
         context.recorded_rollout().is_some_and(|it| it.phase == RolloutPhase::Rolling)
             && context
                 .servers
                 .iter()
                 .any(|it| it.has_vote && !it.is_up() && !it.runs_other_than(target));
-    left.next().is_some_and(is_held) && left.all(is_held) && !is_finishing
+    left.next().is_some_and(is_blocked) && left.all(is_blocked) && !is_finishing
 }
 
 /// Returns the servers to restart next.
@@ -156,12 +156,12 @@ fn next_with_quorum(
     let zones = context.ensemble.zones();
     // A new revision does not help a server that has the wrong volume or waits at startup.
     let stale = context.servers.iter().filter(|server| {
-        let is_stale = server.runs_other_than(target) && !cordon::holds(context, server);
+        let is_stale = server.runs_other_than(target) && !cordon::blocks_restart(context, server);
         is_stale && server.other_ensemble.is_none() && server.wait_reason.is_none()
             || timing::is_pod_overdue_on_other_revision(context, server, target)
     });
-    let (holds, disruption) = (context.holds(), disruption(context, last_good));
-    let stale = stale.filter(|server| holds.check(disruption, Some(server)).is_ok());
+    let (restrictions, disruption) = (context.restrictions(), disruption(context, last_good));
+    let stale = stale.filter(|server| restrictions.check(disruption, Some(server)).is_ok());
     let is_any_down = context.servers.iter().any(|server| server.has_vote && !server.is_up());
     let no_voter_may_restart = is_any_down || leader_view.voters.len() == 1;
     let next = stale.min_by_key(|server| {

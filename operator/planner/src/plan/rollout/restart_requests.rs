@@ -52,7 +52,12 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
     let pending = context.servers.iter().filter(|server| is_pending(context, server));
     let next = pending.min_by_key(|it| {
-        (cordon::holds(context, it), !it.is_stopped(), it.is_up(), Some(it.member.id) == leader)
+        (
+            cordon::blocks_restart(context, it),
+            !it.is_stopped(),
+            it.is_up(),
+            Some(it.member.id) == leader,
+        )
     });
     let Some(next) = next.filter(|_| rollout.phase == Phase::Complete) else { return };
     let words = ["for kubectl rollout restart", "requested by kubectl rollout restart"];

@@ -60,8 +60,8 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
         );
     }
     if rollout.phase == Phase::Cordoned {
-        let held = context.servers.iter().filter(|it| rollout.stale.contains(&it.member.id));
-        held.for_each(|server| cordon::report(server, builder));
+        let blocked = context.servers.iter().filter(|it| rollout.stale.contains(&it.member.id));
+        blocked.for_each(|server| cordon::report(server, builder));
         return report_down_servers(context, builder);
     }
     if context.desired.problem.is_some() && context.view.leader_view().is_some() {
@@ -249,7 +249,7 @@ pub fn restart_unchanged(
             builder.wait(reason, format!("{due}, but {blocker}."));
         }
         // Only the password cannot wait for days, because the operator needs it.
-        _ if disruption != Disruption::Password && cordon::holds(context, server) => {
+        _ if disruption != Disruption::Password && cordon::blocks_restart(context, server) => {
             cordon::report(server, builder);
         }
         Err(it) => builder.wait_until(it.left(), Reason::RollingRestart, format!("{due}; {it}.")),

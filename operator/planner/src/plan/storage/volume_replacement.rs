@@ -62,7 +62,7 @@ pub fn plan(
         return builder.wait(Reason::StorageElsewhere, message);
     }
     let (gate, server) = (rollout.gate(context), change.next(leader(context)));
-    let next = gate.holds.check(change.disruption(server), server).and_then(|()| {
+    let next = gate.restrictions.check(change.disruption(server), server).and_then(|()| {
         let server = server.ok_or_else(|| Blocker::new("waiting for all servers to come up"))?;
         // Recreating a StatefulSet would drop its request for a restart. However, a server with one
         // of its two volumes cannot start, and that restart waits for it.
@@ -115,7 +115,7 @@ pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuil
     if let Some((server, warning)) = on_deleted_volume(context)
         && !builder.steps.iter().any(|step| restarts(step, server))
     {
-        let reason = match context.holds().check(Disruption::BegunMove, Some(server)) {
+        let reason = match context.restrictions().check(Disruption::BegunMove, Some(server)) {
             Err(_) => Reason::RolloutPaused,
             Ok(()) if context.desired.classes.changing => Reason::StorageClassChanging,
             Ok(()) => Reason::ReplacingVolumes,

@@ -141,7 +141,7 @@ impl Rotation<'_> {
         Err(Wait::new(Reason::CaOverlap, message))
     }
 
-    /// Waits until every member reports certificates for which `is_done` holds.
+    /// Waits until every member reports certificates for which `is_done` is true.
     fn wait_for_members(
         &self,
         what: &str,
@@ -248,7 +248,7 @@ pub fn reload_error(server: &Server) -> Option<&str> {
     loaded(server).find_map(|loaded| loaded.error.as_deref())
 }
 
-/// Whether `server` reports certificates, and `is_done` holds for all of them.
+/// Whether `server` reports certificates, and `is_done` is true for all of them.
 fn has_loaded(server: &Server, is_done: impl Fn(&StoreStatus) -> bool) -> bool {
     loaded(server).next().is_some() && loaded(server).all(is_done)
 }
