@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, anyhow};
 
 use crate::commands::Kubectl;
 use crate::kubernetes::pod_logs::{PodLogs, Restart};
+use crate::scratch::last_lines;
 
 /// The namespace of the operator that Helm installs.
 pub(super) const OPERATOR_NAMESPACE: &str = "zab-system";
@@ -30,8 +31,8 @@ const FAILURES: [&str; 3] = ["panicked at", UNSAFE_STEP, UNEXPECTED_EXIT];
 /// The error of a server whose pod has replaced a force-deleted one, which has not stopped yet.
 const DIRECTORY_LOCKED: &str = "the directory is locked by another process";
 
-/// The file with the text that the log of a server must have, if it exits.
-const RESTARTS_EXPECTED: &str = "restarts-expected";
+/// The containers in which tests run other programs. Those may exit until their servers are up.
+const OTHER_PROGRAMS: [&str; 3] = ["application", "main", "zookeeper"];
 
 /// The faults of the lab so far that can cost an operator its lease. It then exits.
 static FAULTS: AtomicUsize = AtomicUsize::new(0);
@@ -53,12 +54,17 @@ pub fn directory(kubectl: &Kubectl) -> PathBuf {
     crate::repository().join(format!("target/check/lab/{}{cluster}", kubectl.namespace()))
 }
 
-/// Lets the server containers of a test restart, because the test kills them or breaks them.
+/// Returns the file with the text that the log of `container` must have, if it exits.
+fn expected_exit(kubectl: &Kubectl, container: &str) -> PathBuf {
+    directory(kubectl).join(format!("{container}.restarts-expected"))
+}
+
+/// Lets the containers of this name restart, because the test kills them or breaks them.
 ///
 /// # Errors
 /// Fails outside [`checked`].
-pub fn expect_server_restarts(kubectl: &Kubectl) -> Result<()> {
-    Ok(fs::write(directory(kubectl).join(RESTARTS_EXPECTED), "")?)
+pub fn expect_restarts(kubectl: &Kubectl, container: &str) -> Result<()> {
+    Ok(fs::write(expected_exit(kubectl, container), "")?)
 }
 
 /// Force-deletes the pod of a server. The next pod may start while the old one still stops. Its
@@ -67,7 +73,7 @@ pub fn expect_server_restarts(kubectl: &Kubectl) -> Result<()> {
 /// # Errors
 /// Fails outside [`checked`], or if kubectl fails.
 pub fn force_delete(kubectl: &Kubectl, pod: &str) -> Result<()> {
-    fs::write(directory(kubectl).join(RESTARTS_EXPECTED), DIRECTORY_LOCKED)?;
+    fs::write(expected_exit(kubectl, "server"), DIRECTORY_LOCKED)?;
     kubectl.run(&["delete", "pod", pod, "--grace-period=0", "--force"]).map(drop)
 }
 
@@ -75,7 +81,7 @@ pub fn force_delete(kubectl: &Kubectl, pod: &str) -> Result<()> {
 ///
 /// # Errors
 /// Returns the error of `test`. Also fails if a log has a panic or the reason `UnsafeStep`, or if a
-/// server or an operator has restarted unasked. The error then names the [`directory`].
+/// container or an operator has restarted unasked. The error then names the [`directory`].
 pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result<T> {
     let directory = directory(kubectl);
     // Only a failed run leaves it.
@@ -84,18 +90,19 @@ pub fn checked<T>(kubectl: &Kubectl, test: impl FnOnce() -> Result<T>) -> Result
     let faults = || [&FAULTS, &POWER_FAULTS].map(|count| count.load(Relaxed));
     let (before, logs) = (faults(), PodLogs::start(&[kubectl.namespace(), OPERATOR_NAMESPACE]));
     let result = catch_unwind(AssertUnwindSafe(test));
-    let expected = fs::read_to_string(directory.join(RESTARTS_EXPECTED));
-    let is_unasked = |restart: &Restart| match restart.container.as_str() {
-        "operator" => faults()[0] == before[0] && !restart.log.contains(LEASE_EXPIRED),
-        "server" => {
-            faults()[1] == before[1] && !expected.as_ref().is_ok_and(|it| restart.log.contains(it))
+    let is_unasked = |Restart { pod, container, log }: &Restart| match container.as_str() {
+        "operator" => faults()[0] == before[0] && !log.contains(LEASE_EXPIRED),
+        // The Job of a restore retries by restarting, and the status reports each failure.
+        "backup" if pod.contains("-restore-") => false,
+        name => {
+            let expected = fs::read_to_string(expected_exit(kubectl, name));
+            let is_expected = expected.is_ok_and(|it| log.contains(&it));
+            faults()[1] == before[1] && !is_expected && !OTHER_PROGRAMS.contains(&name)
         }
-        _ => false,
     };
     let restarts = logs.finish(&directory)?.into_iter().filter(is_unasked);
-    let mut crashes = Vec::from_iter(restarts.map(|Restart { pod, log, .. }| {
-        let lines = Vec::from_iter(log.lines());
-        format!("{pod} restarted unasked\n{}", lines[lines.len().saturating_sub(3)..].join("\n"))
+    let mut crashes = Vec::from_iter(restarts.map(|Restart { pod, container, log }| {
+        format!("{pod}/{container} restarted unasked\n{}", last_lines(&log, 3))
     }));
     crashes.extend(failures_in_logs(&directory)?);
     let result = match result {

@@ -312,13 +312,14 @@ fn create_large_znodes(endpoint: &Endpoint) -> Result<()> {
 }
 
 fn kill_leader(kubectl: &Kubectl) -> Result<()> {
-    e2e::kubernetes::evidence::expect_server_restarts(kubectl)?;
+    e2e::kubernetes::evidence::expect_restarts(kubectl, "server")?;
     let cluster = kubectl.get(&["zab", NAME])?;
     let leader = cluster["status"]["membership"]["leader"].as_str().context("no server leads")?;
     kill_container(&kubectl.get(&["pod", leader])?)
 }
 
 fn kill_archiver(kubectl: &Kubectl) -> Result<()> {
+    e2e::kubernetes::evidence::expect_restarts(kubectl, "backup")?;
     let archivers = kubectl.get(&["pods", "--selector=app.kubernetes.io/component=archiver"])?;
     kill_container(&archivers["items"][0])
 }

@@ -129,7 +129,7 @@ fn wrong_zone_and_image_are_corrected_by_an_edit() {
 #[ignore = "takes minutes; run by `make test-long`"]
 fn startup_error_of_a_server_reaches_the_status() {
     with_operator("bootstrap-error", |fixture| {
-        e2e::kubernetes::evidence::expect_server_restarts(fixture.kubectl)?;
+        e2e::kubernetes::evidence::expect_restarts(fixture.kubectl, "server")?;
         fixture.apply(NAME, &spec(1, json!({ "config": { "secureClientPort": 2281 } })))?;
         let message = wait_until_stalled(fixture.kubectl, "CannotStart")?;
         for key in ["secureClientPort", "ssl.keyStore.location"] {

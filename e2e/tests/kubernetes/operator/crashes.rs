@@ -13,7 +13,8 @@ use serde_json::json;
 
 use crate::common::{NAME, spec};
 
-/// Crashes the operator and a server, and puts a panic into the log of a pod that is then deleted.
+/// Crashes the operator, a server and another container, and puts a panic into the log of a pod
+/// that is then deleted.
 fn crash(kubectl: &Kubectl) -> Result<()> {
     let fixture = OperatorFixture::new(kubectl, &["operator"], Clock::Accurate)?;
     fixture.apply(NAME, &spec(1, json!({})))?;
@@ -24,10 +25,15 @@ fn crash(kubectl: &Kubectl) -> Result<()> {
     kill_container(&kubectl.get(&["pod", &server])?)?;
     let pod = ["run", "failing", "--image=lab.local/probe:1", "--restart=Never", "--command"];
     kubectl.run(&[&pod[..], &["--", "echo", "thread 'main' panicked at a.rs"]].concat())?;
+    kubectl.run(&["run", "exiting", "--image=lab.local/probe:1", "--command", "--", "echo"])?;
+    let restarts = |pod: &str| {
+        let container = &kubectl.get(&["pod", pod])?["status"]["containerStatuses"][0];
+        anyhow::Ok(container["restartCount"].as_u64().unwrap_or(0))
+    };
     wait_for(TIMEOUT, "the crashes", || {
-        let restarts = &kubectl.get(&["pod", &server])?["status"]["containerStatuses"][0];
+        let have_restarted = restarts(&server)? == 1 && restarts("exiting")? > 0;
         let has_ended = kubectl.get(&["pod", "failing"])?["status"]["phase"] == "Succeeded";
-        Ok((restarts["restartCount"] == 1 && has_ended && operator.starts() == 2).then_some(()))
+        Ok((have_restarted && has_ended && operator.starts() == 2).then_some(()))
     })?;
     delete_pods(kubectl, TIMEOUT, &["failing"])
 }
@@ -38,8 +44,8 @@ fn crash_fails_a_test_that_passes_and_leaves_its_evidence() {
     let error = in_namespace("crashes", crash).unwrap_err().to_string();
     let directory = evidence::directory(&kubectl);
     let path = directory.to_str().unwrap();
-    for part in ["operator.log: the operator exited", "restarted unasked", "panicked at a.rs", path]
-    {
+    let restarts = ["operator.log: the operator exited", "/server restarted", "/exiting restarted"];
+    for part in restarts.into_iter().chain(["panicked at a.rs", path]) {
         assert!(error.contains(part), "{part:?} is missing in: {error}");
     }
     for (file, part) in [("resources.yaml", "kind: ZabCluster"), ("events.txt", "pod/failing")] {

@@ -143,7 +143,7 @@ fn flux_waits_for_a_rollout_finds_no_drift_and_fails_when_the_ensemble_stalls() 
         ensure!(restarted()? == 3, "Flux waited for only {} servers", restarted()?);
 
         // A server with this port and no certificate cannot start.
-        e2e::kubernetes::evidence::expect_server_restarts(kubectl)?;
+        e2e::kubernetes::evidence::expect_restarts(kubectl, "server")?;
         values["spec"]["config"] = json!({ "secureClientPort": 2281 });
         values["spec"]["rollout"]["skipWindowNonce"] = json!("2");
         let error = sync(kubectl, &render(&values)?).err().context("Flux accepted a bad spec")?;

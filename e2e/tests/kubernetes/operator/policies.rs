@@ -251,7 +251,7 @@ fn server_has_the_budgets_of_its_new_limit_after_a_resize_in_place() {
             |limit| json!({ "requests": { "memory": "64Mi" }, "limits": { "memory": limit } });
         fixture.apply(NAME, &spec(1, json!({ "pods": { "resources": memory("1Gi") } })))?;
         fixture.wait_until_done(NAME)?;
-        e2e::kubernetes::evidence::expect_server_restarts(kubectl)?;
+        e2e::kubernetes::evidence::expect_restarts(kubectl, "server")?;
         let container = json!({ "name": "server", "resources": memory("128Mi") });
         let patch = format!("--patch={}", json!({ "spec": { "containers": [container] } }));
         kubectl.run(&["patch", "pod/example-0", "--subresource=resize", &patch])?;

@@ -217,7 +217,7 @@ fn upgrade_servers(kubectl: &Kubectl, version: &str) -> Result<()> {
 /// Downgrades to `eb5989e` as `docs/reference/earlier-releases.md` describes: each server exits on
 /// the newer files, and then resyncs onto an empty volume.
 fn downgrade_by_resync(kubectl: &Kubectl) -> Result<()> {
-    e2e::kubernetes::evidence::expect_server_restarts(kubectl)?;
+    e2e::kubernetes::evidence::expect_restarts(kubectl, "server")?;
     release::patch(kubectl, &[ZONED], &json!({ "version": "eb5989e" }))?;
     let mut emptied = Vec::new();
     for _ in 0..3 {
