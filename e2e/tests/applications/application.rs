@@ -82,7 +82,7 @@ pub(crate) fn count_unnoticed_crashes(program: &Program) -> usize {
     let mut servers = Servers::start(Route::Proxy);
     let mut process = program.start_with_ports(&servers, &[]);
     let sessions = servers.sessions().len();
-    let unnoticed = servers.count_unnoticed_crashes(|servers| {
+    let unnoticed = servers.count_unnoticed_crashes(Servers::kill_busiest, |servers| {
         servers.wait_for_sessions(sessions);
         wait_for_writes(&mut process, servers);
     });
@@ -120,7 +120,8 @@ pub(crate) struct Seen {
 }
 
 /// Returns what `program` notices of a rolling restart, and then of a killed leader. Asserts that
-/// it loses no write, and that it notices nothing of the rolling restart behind the proxy.
+/// it loses no write. Behind the proxy, it must notice nothing of the rolling restart, and the
+/// crash only if the proxy has disconnected it.
 pub(crate) fn observe(program: &Program, route: Route, options: &[&str]) -> [Seen; 2] {
     let mut servers = Servers::start(route);
     let mut process = program.start_with_ports(&servers, options);
@@ -157,11 +158,13 @@ pub(crate) fn observe(program: &Program, route: Route, options: &[&str]) -> [See
         }
         seen
     });
+    let is_hidden = servers.disconnects() == Some(0);
     // The caller's assertions run after the directory of the servers is gone.
     let name = format!("{}-{route:?}{}.log", program.class, options.concat());
     let logs = repository().join("target/check/applications");
     fs::create_dir_all(&logs).unwrap();
     fs::write(logs.join(name), stop(process, &servers)).unwrap();
     assert_eq!(restart == Seen::default(), route == Route::Proxy);
+    assert!(!is_hidden || kill == Seen::default(), "{kill:?}");
     [restart, kill]
 }

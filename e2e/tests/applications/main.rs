@@ -64,30 +64,31 @@ fn clickhouse_loses_its_session_only_after_a_disconnect() {
     }
 }
 
+/// Runs Curator's latches through `event`, which gets the number of their sessions. Checks that
+/// they keep those, and returns whether they noticed nothing.
+fn run_latches(route: Route, event: impl FnOnce(&mut Servers, usize)) -> bool {
+    let program = Program::compile("curator-5.9.0", "curator", "Latches");
+    let mut servers = Servers::start(route);
+    let process = program.start(&servers, &[], &["/latches"]);
+    let sessions = servers.sessions();
+    event(&mut servers, sessions.len());
+    servers.wait_for_sessions(sessions.len());
+    assert_eq!(servers.sessions(), sessions);
+    let log = application::stop(process, &servers);
+    let seen: Value = log.lines().find_map(|it| serde_json::from_str(it).ok()).expect(&log);
+    println!("Curator, {route:?}: {seen}");
+    if let Some(disconnects) = servers.disconnects() {
+        assert!(seen["lost_leaderships"].as_u64().unwrap() <= disconnects, "{disconnects}");
+    }
+    ["lost_leaderships", "failed_writes", "missed_events"].iter().all(|count| seen[count] == 0)
+}
+
 #[test]
 fn curator_latches_lead_again_after_a_disconnect() {
-    let program = Program::compile("curator-5.9.0", "curator", "Latches");
-    for route in Route::BOTH {
-        for is_killed in [false, true] {
-            let mut servers = Servers::start(route);
-            let process = program.start(&servers, &[], &["/latches"]);
-            let sessions = servers.sessions();
-            if is_killed {
-                servers.kill_leader();
-            } else {
-                servers.restart_each(|servers| servers.wait_for_sessions(sessions.len()));
-            }
-            servers.wait_for_sessions(sessions.len());
-            assert_eq!(servers.sessions(), sessions);
-            let log = application::stop(process, &servers);
-            let seen: Value = log.lines().find_map(|it| serde_json::from_str(it).ok()).expect(&log);
-            println!("Curator, {route:?}, leader killed: {is_killed}: {seen}");
-            let counts = ["lost_leaderships", "failed_writes", "missed_events"];
-            let is_unnoticed = counts.iter().all(|count| seen[count] == 0);
-            // A crash is noticed behind the proxy only if it interrupts a write.
-            assert!(is_unnoticed == (route == Route::Proxy) || (is_killed && !is_unnoticed));
-        }
-    }
+    let restart = |it: &mut Servers, count| it.restart_each(|it| it.wait_for_sessions(count));
+    assert!(!run_latches(Route::Direct, restart));
+    assert!(run_latches(Route::Proxy, restart));
+    assert!(!run_latches(Route::Direct, |servers, _| _ = servers.kill_leader()));
 }
 
 #[test]
@@ -100,21 +101,17 @@ fn clickhouse_notices_few_crashes_behind_the_proxy() {
     assert!(count_unnoticed_crashes(&Program::application("ClickHouse")) >= 8);
 }
 
+/// A crash is noticed only if it interrupts a write, so a single one proves nothing.
 #[test]
 fn curator_notices_few_crashes_behind_the_proxy() {
-    let program = Program::compile("curator-5.9.0", "curator", "Latches");
-    let mut servers = Servers::start(Route::Proxy);
-    let process = program.start(&servers, &[], &["/latches"]);
-    let sessions = servers.sessions().len();
-    let unnoticed = servers.count_unnoticed_crashes(|servers| {
-        servers.wait_for_sessions(sessions);
-        // The clients write meanwhile.
-        std::thread::sleep(Duration::from_secs(1));
-    });
-    let log = application::stop(process, &servers);
-    println!(
-        "Curator: {unnoticed} of 10 crashes unnoticed, {:?}",
-        log.lines().find(|it| it.starts_with('{'))
-    );
-    assert!(unnoticed >= 8);
+    for kill in [Servers::kill_busiest, Servers::kill_leader] {
+        run_latches(Route::Proxy, |servers, sessions| {
+            let unnoticed = servers.count_unnoticed_crashes(kill, |servers| {
+                servers.wait_for_sessions(sessions);
+                // The clients write meanwhile.
+                std::thread::sleep(Duration::from_secs(1));
+            });
+            assert!(unnoticed >= 8, "{unnoticed} of 10 crashes were unnoticed");
+        });
+    }
 }

@@ -82,33 +82,53 @@ impl Servers {
         }
     }
 
-    /// Kills the server with the most sessions ten times, and calls `recover` after each restart.
-    /// Returns the number of crashes in which the proxy disconnected no client.
-    pub(crate) fn count_unnoticed_crashes(&mut self, mut recover: impl FnMut(&Self)) -> usize {
-        let counts = |servers: &Self| {
-            let mut stats = servers.proxy.as_ref().unwrap().stats();
-            stats.closes.remove(&proxy::Reason::Client);
-            (stats.moves, stats.closes)
-        };
+    /// Returns how many clients the proxy has disconnected, or `None` without a proxy.
+    pub(crate) fn disconnects(&self) -> Option<u64> {
+        let mut closes = self.proxy.as_ref()?.stats().closes;
+        closes.remove(&proxy::Reason::Client);
+        Some(closes.values().sum())
+    }
+
+    /// Lets `kill` crash a server ten times, and calls `recover` after each restart. Returns the
+    /// number of crashes in which the proxy disconnected no client.
+    pub(crate) fn count_unnoticed_crashes(
+        &mut self,
+        kill: fn(&mut Self) -> u8,
+        mut recover: impl FnMut(&Self),
+    ) -> usize {
+        let counts = |it: &Self| (it.proxy.as_ref().unwrap().stats().moves, it.disconnects());
         let is_unnoticed = |number: &u64| {
             // `recover` ends at a write, so the crashes would all meet the work that follows one.
             std::thread::sleep(std::time::Duration::from_millis(53 * number));
             let (moves, closes) = counts(self);
-            let busiest = MEMBERS.into_iter().max_by_key(|id| self.sessions_on(*id).len()).unwrap();
-            self.ensemble.kill(busiest).unwrap();
-            self.ensemble.restart(busiest).unwrap();
+            let killed = kill(self);
+            self.ensemble.restart(killed).unwrap();
             self.ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).unwrap();
             recover(self);
-            println!("after a crash of server {busiest}: {:?}", counts(self));
+            println!(
+                "after a crash of server {killed}: {:?}",
+                self.proxy.as_ref().unwrap().stats().closes
+            );
             counts(self).0 > moves && counts(self).1 == closes
         };
         (0..10).filter(is_unnoticed).count()
     }
 
+    fn busiest(&self) -> u8 {
+        MEMBERS.into_iter().max_by_key(|id| self.sessions_on(*id).len()).unwrap()
+    }
+
+    /// Kills the server with the most sessions, and returns its id.
+    pub(crate) fn kill_busiest(&mut self) -> u8 {
+        let busiest = self.busiest();
+        self.ensemble.kill(busiest).unwrap();
+        busiest
+    }
+
     /// Makes the server with the most sessions the leader, and kills it. The clients of the other
     /// servers keep their connections, so a leader without sessions would test little.
-    pub(crate) fn kill_leader(&mut self) {
-        let busiest = MEMBERS.into_iter().max_by_key(|id| self.sessions_on(*id).len()).unwrap();
+    pub(crate) fn kill_leader(&mut self) -> u8 {
+        let busiest = self.busiest();
         if self.ensemble.leader().unwrap() != busiest {
             let clients = Clients::new().unwrap();
             let (admin, _events) = clients.connect(&self.ensemble.address(busiest)).unwrap();
@@ -122,5 +142,6 @@ impl Servers {
         self.ensemble.kill(busiest).unwrap();
         let others = Vec::from_iter(MEMBERS.into_iter().filter(|id| *id != busiest));
         self.ensemble.wait_until_new_leader(&others).unwrap();
+        busiest
     }
 }
