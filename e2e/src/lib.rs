@@ -28,3 +28,24 @@ pub fn repository() -> std::path::PathBuf {
     let own = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     own.parent().unwrap_or(own).to_owned()
 }
+
+/// Returns the binary that the environment `variable` names, or else `target/{default}`.
+fn binary(variable: &str, default: &str) -> anyhow::Result<std::path::PathBuf> {
+    let path = std::env::var_os(variable).map(Into::into);
+    let path = path.unwrap_or_else(|| repository().join("target").join(default));
+    anyhow::ensure!(
+        path.is_file(),
+        "{} does not exist: build it, or set {variable}",
+        path.display()
+    );
+    Ok(std::path::absolute(path)?)
+}
+
+/// Returns the `zab` command for tests: `ZAB_CLI` if it is set, or else `target/release/zab`.
+///
+/// # Panics
+/// If it does not exist.
+#[must_use]
+pub fn zab_binary() -> std::path::PathBuf {
+    binary("ZAB_CLI", "release/zab").expect("the test needs the zab command")
+}

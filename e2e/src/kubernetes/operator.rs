@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::kubernetes::api_proxy::{ApiProxy, Upstream};
@@ -182,16 +182,7 @@ impl Drop for Operator {
 /// # Errors
 /// Fails if the binary does not exist.
 pub fn binary() -> Result<PathBuf> {
-    let path = match std::env::var_os("ZAB_OPERATOR") {
-        Some(path) => PathBuf::from(path),
-        None => crate::repository().join("target/debug/zab-operator"),
-    };
-    ensure!(
-        path.is_file(),
-        "{} does not exist: run `cargo build --workspace`, or set ZAB_OPERATOR",
-        path.display()
-    );
-    Ok(path)
+    crate::binary("ZAB_OPERATOR", "debug/zab-operator")
 }
 
 /// Returns the path of libfaketime.

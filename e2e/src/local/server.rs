@@ -7,7 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use rustix::process::Signal;
 pub use testkit::process::TIMEOUT;
 use testkit::process::{self, Process, WORD_TIMEOUT};
@@ -111,16 +111,7 @@ fn jvm_flags(directory: &Path) -> String {
 /// # Errors
 /// Fails if the binary does not exist.
 pub fn binary() -> Result<PathBuf> {
-    let path = match std::env::var_os("ZAB_SERVER") {
-        Some(path) => PathBuf::from(path),
-        None => crate::repository().join("target/release/zab-server"),
-    };
-    ensure!(
-        path.is_file(),
-        "{} does not exist: run `cargo build --release -p zab-server`, or set ZAB_SERVER",
-        path.display()
-    );
-    Ok(path)
+    crate::binary("ZAB_SERVER", "release/zab-server")
 }
 
 /// Writes a file into `directory`, which is created if necessary, and returns its absolute path. A

@@ -2,7 +2,7 @@
 //! The servers have the default sizes of log files and snapshots.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Acl, Client, CreateMode, Watch};
@@ -66,9 +66,7 @@ fn count_writes(clients: &Clients, client: &Client) -> Result<i32> {
 }
 
 fn zab(words: &[&str], store: &Path) -> std::process::Command {
-    let default = || e2e::repository().join("target/release/zab");
-    let mut command =
-        process::command(std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from));
+    let mut command = process::command(e2e::zab_binary());
     command.args(words).arg(store).env("ZABCLI_PASSWORD", "test");
     command
 }

@@ -1,6 +1,6 @@
 //! `zab restore --from-files` with the files of real servers that were killed.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Result, ensure};
 use client::{Acl, CreateMode};
@@ -31,8 +31,7 @@ fn write(address: &str) -> Result<TreeDump> {
 /// Restores the files below `source`, and checks that a server starts with `expected`.
 fn restore(source: &Path, options: &[&str], expected: &TreeDump) -> Result<()> {
     let scratch = Scratch::new("restored-files")?;
-    let default = || e2e::repository().join("target/release/zab");
-    let mut zab = process::command(std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from));
+    let mut zab = process::command(e2e::zab_binary());
     zab.args(["restore", "--from-files", "--data-dir"]).arg(scratch.path().join("data"));
     let output = zab.arg(source).args(options).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -259,12 +259,9 @@ impl Standby {
         self.wait_for(phase, |standby| standby["phase"] == phase)
     }
 
-    /// Runs `zab standby` for these servers, and installs the file that it prints. The binary is
-    /// `ZAB_CLI` if that is set, or else `target/release/zab`.
+    /// Runs `zab standby` for these servers, and installs the file that it prints.
     fn run_step(&self, words: &[&str], servers: &[Server]) -> Result<()> {
-        let default = || e2e::repository().join("target/release/zab");
-        let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
-        let mut command = testkit::process::command(binary);
+        let mut command = testkit::process::command(e2e::zab_binary());
         command.arg("standby").args(words).arg(self.directory.join("members"));
         let output =
             command.args(servers.iter().map(|it| it.http_address().to_string())).output()?;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Result, ensure};
 use e2e::local::server::{Kind, Server, write_file};
@@ -61,14 +61,11 @@ fn run_apache() -> Result<Vec<Outcome>> {
     Ok(outcomes)
 }
 
-/// Runs the cases with `ZAB_CLI` if it is set, or else with `target/release/zab`.
 fn run_zab(uses_arguments: bool) -> Result<Vec<Outcome>> {
     let scratch = Scratch::new(if uses_arguments { "zkcli-arguments" } else { "zkcli-input" })?;
     let directory = scratch.path();
     let (_server, cases) = start(Kind::Zab, directory)?;
-    let default = || e2e::repository().join("target/release/zab");
-    let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
-    symlink(fs::canonicalize(binary)?, directory.join("zab"))?;
+    symlink(e2e::zab_binary(), directory.join("zab"))?;
     let script = directory.join("zkCli.sh");
     fs::copy(e2e::repository().join("server/packaging/zkCli.sh"), &script)?;
     let mut outcomes = Vec::new();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use e2e::commands::run;
 use e2e::local::process::{self, Process};
 use e2e::local::server::{Kind, Server, TIMEOUT};
@@ -19,10 +19,10 @@ pub(crate) struct Archive {
 }
 
 /// Returns the `zab` command with these words.
-fn zab(words: &str) -> Result<Command> {
-    let mut command = process::command(std::env::var_os("ZAB_CLI").context("ZAB_CLI is not set")?);
+fn zab(words: &str) -> Command {
+    let mut command = process::command(e2e::zab_binary());
     command.args(words.split_whitespace());
-    Ok(command)
+    command
 }
 
 impl Archive {
@@ -31,7 +31,7 @@ impl Archive {
         let (directory, servers) =
             (testbed.ensemble.directory(), testbed.ensemble.addresses(&MEMBERS));
         let mut command =
-            zab("backup run --interval 1s --backup-interval 1m --keep-for 2m --user super")?;
+            zab("backup run --interval 1s --backup-interval 1m --keep-for 2m --user super");
         let store = directory.join("archive");
         command.arg(&store).args(["--server", &servers]).env("ZABCLI_PASSWORD", "secret");
         for (option, file) in [("--tls-ca", "trust.pem"), ("--tls-cert", "keys.pem")] {
@@ -53,7 +53,7 @@ impl Archive {
     pub(crate) fn restore(&self, testbed: &Testbed, zxid: i64, root: &str) -> Result<TreeDump> {
         let directory = testbed.ensemble.directory().join("restored");
         let restore = |option: &str| {
-            let mut command = zab(&format!("restore --to {zxid:#x} {option} --data-dir"))?;
+            let mut command = zab(&format!("restore --to {zxid:#x} {option} --data-dir"));
             let output = command.arg(directory.join("data")).arg(&self.store).output()?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             Ok(())

@@ -1,6 +1,6 @@
 //! An archive in a real S3 server, and the `zab` command with its credentials.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Result, ensure};
@@ -23,11 +23,8 @@ impl Archive {
         Self { s3: S3Server::start(), url: format!("s3://{BUCKET}/zk") }
     }
 
-    /// Returns a command for `ZAB_CLI` if it is set, or else for `target/release/zab`.
     pub(super) fn command(&self, words: &[&str]) -> Command {
-        let default = || e2e::repository().join("target/release/zab");
-        let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
-        let mut command = process::command(binary);
+        let mut command = process::command(e2e::zab_binary());
         command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.envs(self.s3.environment()).args(words).arg(&self.url);
         command

@@ -129,9 +129,7 @@ pub(super) fn start_until(ensemble: &mut Ensemble, id: u8, words: &str) -> Resul
 
 /// Runs `zab` in the directory of a server's `zoo.cfg`.
 pub(super) fn zab(ensemble: &Ensemble, id: u8, arguments: &str) -> Result<Output> {
-    let default = || e2e::repository().join("target/release/zab");
-    let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
-    let mut command = process::command(binary);
+    let mut command = process::command(e2e::zab_binary());
     Ok(command.args(arguments.split(' ')).current_dir(ensemble.directory_of(id)).output()?)
 }
 

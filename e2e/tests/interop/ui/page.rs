@@ -1,7 +1,7 @@
 //! A `zab ui` process with its page, and a client that changes the tree behind it.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -30,10 +30,8 @@ pub(super) struct Page {
     pub(super) scratch: Scratch,
 }
 
-/// Returns a command for `ZAB_CLI` if it is set, or else for `target/release/zab`.
 pub(super) fn zab(server: &str) -> Command {
-    let default = || e2e::repository().join("target/release/zab");
-    let mut zab = command(std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from));
+    let mut zab = command(e2e::zab_binary());
     zab.args(["--server", server]).env("ZABCLI_PASSWORD", "bench");
     zab
 }

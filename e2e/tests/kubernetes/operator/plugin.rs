@@ -1,7 +1,7 @@
 //! Runs `kubectl zab` as a user does. Other tests use it for their ensembles.
 
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -26,14 +26,9 @@ pub(crate) struct Plugin {
 }
 
 impl Plugin {
-    /// Installs `ZAB_CLI` if it is set, or else `target/debug/zab`.
     pub(crate) fn install(kubectl: &Kubectl) -> Result<Self> {
-        let default = || e2e::repository().join("target/debug/zab");
-        let binary = std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from);
-        let advice = "run `cargo build --workspace`, or set ZAB_CLI";
-        ensure!(binary.is_file(), "{} does not exist: {advice}", binary.display());
         let scratch = Scratch::new("plugin")?;
-        symlink(binary.canonicalize()?, scratch.path().join("kubectl-zab"))?;
+        symlink(e2e::zab_binary(), scratch.path().join("kubectl-zab"))?;
         Ok(Self { namespace: kubectl.namespace().to_owned(), scratch })
     }
 
