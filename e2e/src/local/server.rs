@@ -15,7 +15,7 @@ use testkit::raw_client::exchange;
 
 use crate::http;
 use crate::local::java;
-use crate::scratch::free_port;
+use crate::scratch::{Scratch, free_port};
 
 /// The name of the configuration file in a server's directory.
 const CONFIGURATION: &str = "zoo.cfg";
@@ -159,6 +159,8 @@ pub struct Server {
     client_port: u16,
     http_port: u16,
     admin_port: Option<u16>,
+    /// It comes after `process`, which must end before its directory is removed.
+    _scratch: Option<Scratch>,
 }
 
 impl Server {
@@ -234,7 +236,7 @@ impl Server {
         command.args(&arguments[1..]).arg(&configuration).env_remove("ZAB_SERVER");
         command.env_remove("JVMFLAGS").env(JVM_FLAGS, jvm_flags(&directory));
         let process = Process::start(command, &directory.join("server.log"))?;
-        Ok(Self { process, directory, client_port, http_port, admin_port })
+        Ok(Self { process, directory, client_port, http_port, admin_port, _scratch: None })
     }
 
     /// Starts a standalone server with its files in `directory`.
@@ -253,12 +255,29 @@ impl Server {
     /// # Errors
     /// As [`start`](Self::start) and [`wait_until_serving`](Self::wait_until_serving).
     pub fn serve_standalone(kind: Kind, directory: &Path, lines: &str) -> Result<Self> {
-        let zoo_cfg = &format!("{STANDALONE}{lines}");
+        Self::serve(&Program::of(kind)?, directory, &format!("{STANDALONE}{lines}"))
+    }
+
+    /// Like [`Self::serve_standalone`], for any program and without default settings.
+    pub fn serve(program: &Program, directory: &Path, zoo_cfg: &str) -> Result<Self> {
         let setup =
             Setup { directory, client_port: free_port(), server_id: None, zoo_cfg, prefix: &[] };
-        let mut server = Self::start(&Program::of(kind)?, &setup)?;
+        let mut server = Self::start(program, &setup)?;
         server.wait_until_serving()?;
         Ok(server)
+    }
+
+    /// Like [`Self::serve_standalone`], in a [`Scratch`] directory that ends with the server.
+    pub fn temporary(name: &str, kind: Kind, lines: &str) -> Result<Self> {
+        let scratch = Scratch::new(&format!("{name}-{kind:?}"))?;
+        let server = Self::serve_standalone(kind, scratch.path(), lines)?;
+        Ok(Self { _scratch: Some(scratch), ..server })
+    }
+
+    /// Returns the directory with `zoo.cfg`, `data` and `server.log`.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Records that a reconfiguration moves the server's client port to `port`.

@@ -13,9 +13,8 @@ const INVALID_ACL: i32 = -114;
 
 fn on_both(flags: &str, check: impl Fn(&dyn Fn() -> RawClient)) {
     for kind in [Java, Zab] {
-        let scratch = Scratch::new("auth-providers").unwrap();
         let lines = format!("SERVER_JVMFLAGS={flags}\n");
-        let server = Server::serve_standalone(kind, scratch.path(), &lines).unwrap();
+        let server = Server::temporary("auth-providers", kind, &lines).unwrap();
         println!("{kind:?} with {flags}");
         check(&|| RawClient::connect(server.client_address(), 30_000).unwrap());
     }

@@ -18,7 +18,7 @@ use e2e::local::server::{Server, TIMEOUT};
 use e2e::wait::poll_for;
 use testkit::raw_client::RawClient;
 
-use crate::admin_server::fixture::{LONG_SESSIONS, Standalone, busy_client, layout};
+use crate::admin_server::fixture::{LONG_SESSIONS, busy_client, layout, standalone};
 
 /// The words that show the state of a serving server, except for `mntr`.
 const REPORTS: [&str; 10] =
@@ -38,8 +38,7 @@ const DETERMINISTIC_KEYS: [&str; 7] = [
 #[test]
 fn standalone_server_matches_apache_zookeeper() {
     let clients = Clients::new().unwrap();
-    let both = [Java, Zab].map(|kind| Standalone::start("words", kind, LONG_SESSIONS));
-    let [java, zab] = [&both[0].server, &both[1].server];
+    let [java, zab] = &[Java, Zab].map(|kind| standalone("words", kind, LONG_SESSIONS));
     let busy = [java, zab].map(|server| busy_client(&clients, server));
     for (client, _) in &busy {
         // `hash` lists every 128th zxid.
@@ -92,16 +91,16 @@ fn assert_same_layouts(java: &Server, zab: &Server) {
 #[test]
 fn statistics_include_the_request_that_was_just_answered() {
     let clients = Clients::new().unwrap();
-    let zab = Standalone::start("words-present", Zab, &format!("{LONG_SESSIONS}zab.ioShards=2\n"));
+    let zab = standalone("words-present", Zab, &format!("{LONG_SESSIONS}zab.ioShards=2\n"));
     // This session takes the first shard, and sends nothing.
-    let _idle = RawClient::connect(zab.server.client_address(), i32::MAX).unwrap();
-    let (client, _events) = busy_client(&clients, &zab.server);
+    let _idle = RawClient::connect(zab.client_address(), i32::MAX).unwrap();
+    let (client, _events) = busy_client(&clients, &zab);
     for word in ["crst", "srst"] {
-        zab.server.four_letter_word(word).unwrap();
+        zab.four_letter_word(word).unwrap();
     }
     for count in 1..=20 {
         clients.wait(client.exists("/", Watch::No)).unwrap();
-        let stat = zab.server.four_letter_word("stat").unwrap();
+        let stat = zab.four_letter_word("stat").unwrap();
         assert!(stat.contains(&format!("recved={count},sent={count})")), "{stat}");
         assert!(stat.contains(&format!("Received: {count}\nSent: {count}\n")), "{stat}");
     }
@@ -109,10 +108,10 @@ fn statistics_include_the_request_that_was_just_answered() {
 
 #[test]
 fn trace_mask_may_arrive_after_its_word() {
-    let zab = Standalone::start("words-mask", Zab, "");
-    let mut stream = TcpStream::connect(zab.server.client_address()).unwrap();
+    let zab = standalone("words-mask", Zab, "");
+    let mut stream = TcpStream::connect(zab.client_address()).unwrap();
     stream.write_all(b"stmk\xff").unwrap();
-    assert_eq!(zab.server.four_letter_word("gtmk").unwrap(), "306");
+    assert_eq!(zab.four_letter_word("gtmk").unwrap(), "306");
     stream.write_all(&[0xff; 7]).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
@@ -122,15 +121,12 @@ fn trace_mask_may_arrive_after_its_word() {
 #[test]
 fn unlisted_word_is_rejected_like_in_apache_zookeeper() {
     let listed = "4lw.commands.whitelist=ruok, isro\n";
-    let [java, zab] = [Java, Zab].map(|kind| Standalone::start("words-listed", kind, listed));
+    let [java, zab] = [Java, Zab].map(|kind| standalone("words-listed", kind, listed));
     let words = ["ruok", "isro", "mntr", "envi", "gtmk", "stmk", "crst", "srst"];
     for word in REPORTS.into_iter().filter(|word| *word != "srvr").chain(words) {
-        assert_eq!(
-            zab.server.four_letter_word(word).unwrap(),
-            java.server.four_letter_word(word).unwrap()
-        );
+        assert_eq!(zab.four_letter_word(word).unwrap(), java.four_letter_word(word).unwrap());
     }
-    ensure_same_lines(&java.server, &zab.server, "srvr").unwrap();
+    ensure_same_lines(&java, &zab, "srvr").unwrap();
 }
 
 #[test]

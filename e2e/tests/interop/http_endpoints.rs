@@ -41,7 +41,7 @@ fn promtool_accepts_the_metrics_of_every_role() {
 
 #[test]
 fn standalone_server_reports_its_role() {
-    let (_scratch, server) = standalone("http-one").unwrap();
+    let server = Server::temporary("http-one", Zab, "").unwrap();
     check_metrics(&server, "standalone").unwrap();
     assert_eq!(server.http_get("/livez").unwrap().0, 200);
     assert_eq!(server.http_get("/readyz").unwrap(), (200, "ok: standalone\n".to_owned()));
@@ -52,7 +52,7 @@ fn standalone_server_reports_its_role() {
 
 #[test]
 fn metrics_count_each_operation_and_measure_the_disk() {
-    let (scratch, server) = standalone("http-operations").unwrap();
+    let server = Server::temporary("http-operations", Zab, "").unwrap();
     let clients = Clients::new().unwrap();
     let (client, _events) = clients.connect(&server.client_address().to_string()).unwrap();
     clients.wait(client.create("/a", b"", &[Acl::OPEN], CreateMode::Persistent)).unwrap();
@@ -62,7 +62,7 @@ fn metrics_count_each_operation_and_measure_the_disk() {
         futures::future::try_join(client.set_data("/a", b"", -1), client.get_data("/a", Watch::No))
     };
     clients.wait(futures::future::try_join_all([pair(), pair(), pair()])).unwrap();
-    let size = Command::new("df").args(["-B1", "--output=size"]).arg(scratch.path()).output();
+    let size = Command::new("df").args(["-B1", "--output=size"]).arg(server.directory()).output();
     let size = String::from_utf8(size.unwrap().stdout).unwrap();
     let size: f64 = size.lines().last().unwrap().trim().parse().unwrap();
     poll_for(TIMEOUT, "the expected samples", || {
@@ -97,7 +97,7 @@ fn server_without_quorum_is_live_but_not_ready() {
 
 #[test]
 fn bad_frame_closes_only_its_connection_and_logs_one_line() {
-    let (_scratch, mut server) = standalone("http-frames").unwrap();
+    let mut server = Server::temporary("http-frames", Zab, "").unwrap();
     server.wait_for_line(&["ZooKeeper audit is"]).unwrap();
     let clients = Clients::new().unwrap();
     let (client, _events) = clients.connect(&server.client_address().to_string()).unwrap();
@@ -199,7 +199,7 @@ fn configuration_error_names_file_line_key_and_expected_value() {
 
 #[test]
 fn bind_error_names_the_address() {
-    let (_scratch, server) = standalone("http-taken").unwrap();
+    let server = Server::temporary("http-taken", Zab, "").unwrap();
     let scratch = Scratch::new("http-late").unwrap();
     let port = server.client_address().port();
     let mut late = Server::start_standalone(Zab, scratch.path(), port).unwrap();
@@ -211,7 +211,7 @@ fn bind_error_names_the_address() {
 
 #[test]
 fn damaged_log_is_rejected_and_torn_tail_is_truncated() {
-    let (scratch, mut server) = standalone("http-damage").unwrap();
+    let mut server = Server::temporary("http-damage", Zab, "").unwrap();
     let clients = Clients::new().unwrap();
     let (client, _events) = clients.connect(&server.client_address().to_string()).unwrap();
     for path in ["/first", "/second", "/third"] {
@@ -232,7 +232,7 @@ fn damaged_log_is_rejected_and_torn_tail_is_truncated() {
     damaged[at(b"/second") + 2] ^= 1;
     fs::write(&log, &damaged).unwrap();
     let port = server.client_address().port();
-    let mut refused = Server::start_standalone(Zab, scratch.path(), port).unwrap();
+    let mut refused = Server::start_standalone(Zab, server.directory(), port).unwrap();
     let status = refused.wait_for_exit().unwrap();
     assert_eq!(status.code(), Some(3), "{}", refused.log());
     let output = refused.log();
@@ -241,18 +241,11 @@ fn damaged_log_is_rejected_and_torn_tail_is_truncated() {
 
     // Simulate a torn write by cutting the newest log in the middle of its last transaction.
     fs::write(&log, &intact[..at(b"/third") + 3]).unwrap();
-    let mut cut = Server::start_standalone(Zab, scratch.path(), port).unwrap();
+    let mut cut = Server::start_standalone(Zab, server.directory(), port).unwrap();
     cut.wait_until_serving().unwrap();
     let (client, _events) = clients.connect(&cut.client_address().to_string()).unwrap();
     let there = |path| clients.wait(client.exists(path, Watch::No)).unwrap().is_some();
     assert!(there("/second") && !there("/third"));
-}
-
-fn standalone(name: &str) -> Result<(Scratch, Server)> {
-    let scratch = Scratch::new(name)?;
-    let mut server = Server::start_standalone(Zab, scratch.path(), free_port())?;
-    server.wait_until_serving()?;
-    Ok((scratch, server))
 }
 
 fn check_metrics(server: &Server, role: &str) -> Result<()> {

@@ -32,10 +32,7 @@ const TESTS: usize = 400;
 #[test]
 fn smoke_test_passes_on_a_standalone_server() {
     let python = with_kazoo().unwrap();
-    let scratch = Scratch::new("kazoo-one").unwrap();
-    let port = free_port();
-    let mut server = Server::start_standalone(Zab, scratch.path(), port).unwrap();
-    server.wait_until_serving().unwrap();
+    let server = Server::temporary("kazoo-one", Zab, "").unwrap();
     smoke_test(&python, &server.client_address().to_string(), &[]).unwrap();
 }
 

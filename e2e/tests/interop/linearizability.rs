@@ -69,9 +69,7 @@ fn history_through_the_proxy_under_restarts_and_faults_is_linearizable() {
 #[test]
 #[ignore = "needs Go; run by `make test-long`"]
 fn history_of_servers_that_do_not_replicate_is_rejected() {
-    let directories = [(); 2].map(|()| Scratch::new("not-linearizable").unwrap());
-    let servers =
-        directories.each_ref().map(|it| Server::serve_standalone(Zab, it.path(), "").unwrap());
+    let servers = [(); 2].map(|()| Server::temporary("not-linearizable", Zab, "").unwrap());
     let history = record(&servers.each_ref().map(|it| it.client_address().to_string()), || {
         sleep(Duration::from_secs(1));
         Ok(())

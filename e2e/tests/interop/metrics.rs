@@ -147,19 +147,13 @@ enum Format {
 }
 
 enum Deployment {
-    /// The server comes first, so that it is killed before its directory is removed.
-    Standalone {
-        server: Server,
-        _scratch: Scratch,
-    },
+    Standalone(Server),
     Ensemble(Ensemble),
 }
 
 impl Deployment {
     fn standalone(kind: Kind, lines: &str) -> Result<Self> {
-        let scratch = Scratch::new("metrics-standalone")?;
-        let server = Server::serve_standalone(kind, scratch.path(), lines)?;
-        Ok(Self::Standalone { server, _scratch: scratch })
+        Server::temporary("metrics", kind, lines).map(Self::Standalone)
     }
 
     /// With two voters, the second one leads and every commit needs both acks.
@@ -174,7 +168,7 @@ impl Deployment {
 
     fn servers(&self) -> Vec<&Server> {
         match self {
-            Self::Standalone { server, .. } => vec![server],
+            Self::Standalone(server) => vec![server],
             Self::Ensemble(ensemble) => [1, 2].map(|id| ensemble.running(id).unwrap()).into(),
         }
     }

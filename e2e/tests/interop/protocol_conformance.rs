@@ -86,15 +86,12 @@ const GOLDEN: &str = "server/replica/testdata/answers";
 struct ServerUnderTest {
     server: Server,
     client: Option<RawClient>,
-    _scratch: Scratch,
 }
 
 impl ServerUnderTest {
     fn start(name: &str, kind: Kind) -> Self {
-        let scratch = Scratch::new(name).unwrap();
         let lines = "maxSessionTimeout=600000\nmaxClientCnxns=0\n";
-        let server = Server::serve_standalone(kind, scratch.path(), lines).unwrap();
-        Self { server, client: None, _scratch: scratch }
+        Self { server: Server::temporary(name, kind, lines).unwrap(), client: None }
     }
 }
 

@@ -48,10 +48,7 @@ fn restore_standalone(name: &str, program: &Program, lines: &str) -> Result<()> 
     let zoo_cfg = &format!("preAllocSize=1024\ndataLogDir={}\n{lines}", log_dir.display());
     let mut expected = TreeDump::new();
     for is_idle in [false, false, true] {
-        let (directory, client_port) = (scratch.path(), free_port());
-        let setup = Setup { directory, client_port, server_id: None, zoo_cfg, prefix: &[] };
-        let mut server = Server::start(program, &setup)?;
-        server.wait_until_serving()?;
+        let mut server = Server::serve(program, scratch.path(), zoo_cfg)?;
         if !is_idle {
             expected = write(&server.client_address().to_string())?;
         }

@@ -14,8 +14,8 @@ use jute::response::{GetDataResponse, ListResponse, PathResponse};
 use jute::{Decode as _, ErrorCode, OpCode, Reader};
 use testkit::frames;
 
-use crate::security::server::{Server, dial};
 use crate::security::session::{Outcome, Session, all_for};
+use crate::server::{Server, dial};
 
 const ENABLED: &str = "zab.keeperExtensions=true\n";
 

@@ -2,8 +2,6 @@
 //!
 //! A test whose name ends in a CVE number covers the class of that Apache ZooKeeper vulnerability.
 
-pub(crate) mod server;
-
 pub(crate) mod session;
 
 mod acls;

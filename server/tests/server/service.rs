@@ -10,9 +10,10 @@ use std::process::Command;
 
 use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
-use testkit::free_port;
 use testkit::process::{self, Process, TIMEOUT};
 use testkit::raw_client::RawClient;
+
+use crate::server::write_zoo_cfg;
 
 const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 const UNIT: &str = include_str!("../../packaging/zab-server.service");
@@ -28,13 +29,8 @@ struct Service {
 
 impl Service {
     fn new(lines: &str) -> Self {
-        let (home, port) = (tempfile::tempdir().unwrap(), free_port(Ipv4Addr::LOCALHOST));
-        let zoo_cfg = format!(
-            "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={port}\n\
-             metricsProvider.httpPort=0\nadmin.enableServer=false\n{lines}"
-        );
-        fs::write(home.path().join("zoo.cfg"), testkit::process::large_host(lines) + &zoo_cfg)
-            .unwrap();
+        let home = tempfile::tempdir().unwrap();
+        let [port, _] = write_zoo_cfg(home.path(), lines);
         Self { home, address: (Ipv4Addr::LOCALHOST, port).into() }
     }
 

@@ -6,7 +6,7 @@ use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::Server;
 use e2e::local::tree_dump::{OWNER, creator_only};
 
-use super::fixture::{AS_SUPERUSER, Standalone, get, get_as, send};
+use super::fixture::{AS_SUPERUSER, get, get_as, send, standalone};
 
 const SNAPSHOT: &str = "snapshot?streaming=false";
 /// Lets the ACL of `/` give access to both commands, without a rate limit.
@@ -24,7 +24,7 @@ fn protect_root(clients: &Clients, server: &Server, network: &str) {
 #[test]
 fn credentials_for_a_protected_root_are_checked_like_in_apache_zookeeper() {
     let clients = Clients::new().unwrap();
-    let both = [Java, Zab].map(|kind| Standalone::start("admin-access", kind, ENABLED));
+    let both = [Java, Zab].map(|kind| standalone("admin-access", kind, ENABLED));
     for (network, credentials, expected) in [
         ("10.1.2.3", "digest owner:secret", 200),
         ("10.1.2.3", "digest super:secret", 200),
@@ -35,7 +35,7 @@ fn credentials_for_a_protected_root_are_checked_like_in_apache_zookeeper() {
         ("10.1.2.3", "ip", 403),
         ("127.0.0.0/8", "ip", 200),
     ] {
-        let [java, zab] = both.each_ref().map(|Standalone { server, .. }| {
+        let [java, zab] = both.each_ref().map(|server| {
             protect_root(&clients, server, network);
             get_as(server, &format!("Authorization: {credentials}\r\n"), SNAPSHOT)
         });
@@ -46,8 +46,8 @@ fn credentials_for_a_protected_root_are_checked_like_in_apache_zookeeper() {
 
 #[test]
 fn open_root_and_forwarded_address_give_no_access() {
-    let zab = Standalone::start("admin-open", Zab, ENABLED);
-    let address = zab.server.admin_address().unwrap();
+    let zab = standalone("admin-open", Zab, ENABLED);
+    let address = zab.admin_address().unwrap();
     let statuses = |headers| {
         let requests = ["GET /commands/snapshot", "POST /commands/restore"];
         requests.map(|request| send(address, request, headers, &[]).status)
@@ -55,14 +55,13 @@ fn open_root_and_forwarded_address_give_no_access() {
     assert_eq!(statuses(""), [401, 401]);
     assert_eq!(statuses("Authorization: digest any:one\r\n"), [403, 403]);
     assert_eq!(statuses("Authorization: ip\r\n"), [403, 403]);
-    protect_root(&Clients::new().unwrap(), &zab.server, "10.1.2.3");
+    protect_root(&Clients::new().unwrap(), &zab, "10.1.2.3");
     assert_eq!(statuses("Authorization: ip\r\nX-Forwarded-For: 10.1.2.3\r\n"), [403, 403]);
 }
 
 #[test]
 fn command_outside_the_whitelist_needs_credentials() {
-    let zab = Standalone::start("admin-whitelist", Zab, "4lw.commands.whitelist=wchp\n");
-    let server = &zab.server;
+    let server = &standalone("admin-whitelist", Zab, "4lw.commands.whitelist=wchp\n");
     for command in ["connections", "dump", "watches", "crst", "orst", "srst", "stmk?traceMask=1"] {
         assert_eq!(get(server, command).status, 401, "{command}");
     }
@@ -78,10 +77,9 @@ fn command_outside_the_whitelist_needs_credentials() {
 #[test]
 fn secrets_appear_in_no_response() {
     let lines = "# the password was swordfish\nplugin.password=swordfish\nplugin.color=green\n";
-    let zab = Standalone::start("admin-secrets", Zab, lines);
-    let commands =
-        ["conf", "envi", "icfg", "sysp"].map(|it| get(&zab.server, it).text().to_owned());
-    let words = ["conf", "envi"].map(|word| zab.server.four_letter_word(word).unwrap());
+    let zab = standalone("admin-secrets", Zab, lines);
+    let commands = ["conf", "envi", "icfg", "sysp"].map(|it| get(&zab, it).text().to_owned());
+    let words = ["conf", "envi"].map(|word| zab.four_letter_word(word).unwrap());
     for text in commands.iter().chain(&words) {
         assert!(!text.contains("swordfish") && !text.contains("lK75jTN"), "{text}");
     }

@@ -11,7 +11,7 @@ use e2e::local::server::{ADMIN_SERVER, Server, TIMEOUT};
 use e2e::local::tree_dump::{self, TreeDump};
 use e2e::wait::poll_for;
 
-use super::fixture::{AS_SUPERUSER, Reply, SUPERUSER, Standalone, get, get_as, send};
+use super::fixture::{AS_SUPERUSER, Reply, SUPERUSER, get, get_as, send, standalone};
 
 fn snapshot(server: &Server) -> Reply {
     get_as(server, AS_SUPERUSER, "snapshot")
@@ -58,8 +58,7 @@ fn copy_files(from: &Path, to: &Path) {
 #[test]
 fn snapshot_of_each_kind_of_server_is_restored_on_the_other() {
     let clients = Clients::new().unwrap();
-    let both = [Java, Zab].map(|kind| Standalone::start("admin-backup", kind, ""));
-    let [java, zab] = [&both[0].server, &both[1].server];
+    let [java, zab] = &[Java, Zab].map(|kind| standalone("admin-backup", kind, ""));
     let trees = [create(&clients, java, "/java"), create(&clients, zab, "/zab")];
     let files = [java, zab].map(snapshot);
     for name in ["content-type", "last_zxid"] {
@@ -79,28 +78,28 @@ fn snapshot_of_each_kind_of_server_is_restored_on_the_other() {
 fn restore_keeps_the_replaced_data_and_survives_a_crash() {
     let clients = Clients::new().unwrap();
     let lines = "admin.rateLimiterIntervalInMS=0\nsnapshot.compression.method=gz\n";
-    let mut zab = Standalone::start("admin-replaced", Zab, lines);
-    let saved = create(&clients, &zab.server, "/saved");
-    let file = snapshot(&zab.server).body;
-    let replaced = create(&clients, &zab.server, "/replaced");
+    let mut zab = standalone("admin-replaced", Zab, lines);
+    let saved = create(&clients, &zab, "/saved");
+    let file = snapshot(&zab).body;
+    let replaced = create(&clients, &zab, "/replaced");
     for damaged in [&b""[..], b"not a snapshot", &file[..file.len() - 20]] {
-        let reply = restore(&zab.server, damaged);
+        let reply = restore(&zab, damaged);
         assert!(reply.status == 500 && reply.text().contains("unchanged"), "{}", reply.text());
     }
-    assert_tree(&clients, &zab.server, &replaced);
+    assert_tree(&clients, &zab, &replaced);
 
-    restore_and_wait(&zab.server, &file);
-    assert_tree(&clients, &zab.server, &saved);
-    let after = create(&clients, &zab.server, "/after");
-    let data = zab.server.data_directory();
+    restore_and_wait(&zab, &file);
+    assert_tree(&clients, &zab, &saved);
+    let after = create(&clients, &zab, "/after");
+    let data = zab.data_directory();
     let kept = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
     let kept =
         kept.filter(|path| path.to_string_lossy().contains("before-restore.")).last().unwrap();
-    let mut restart = |change: &dyn Fn(), expected| {
-        zab.server.kill().unwrap();
+    zab.kill().unwrap();
+    let restart = |change: &dyn Fn(), expected| {
         change();
-        zab.server = Server::serve_standalone(Zab, zab.scratch.path(), "").unwrap();
-        assert_tree(&clients, &zab.server, expected);
+        let restarted = Server::serve_standalone(Zab, zab.directory(), "").unwrap();
+        assert_tree(&clients, &restarted, expected);
     };
     restart(&|| (), &after);
     let undo = || {
@@ -114,14 +113,14 @@ fn restore_keeps_the_replaced_data_and_survives_a_crash() {
 #[test]
 fn restore_works_after_the_files_were_moved_away() {
     let clients = Clients::new().unwrap();
-    let zab = Standalone::start("admin-moved", Zab, "");
-    let saved = create(&clients, &zab.server, "/saved");
-    let file = snapshot(&zab.server).body;
-    create(&clients, &zab.server, "/replaced");
-    let files = zab.server.data_directory().join("version-2");
-    fs::rename(files, zab.scratch.path().join("moved")).unwrap();
-    restore_and_wait(&zab.server, &file);
-    assert_tree(&clients, &zab.server, &saved);
+    let zab = standalone("admin-moved", Zab, "");
+    let saved = create(&clients, &zab, "/saved");
+    let file = snapshot(&zab).body;
+    create(&clients, &zab, "/replaced");
+    let files = zab.data_directory().join("version-2");
+    fs::rename(files, zab.directory().join("moved")).unwrap();
+    restore_and_wait(&zab, &file);
+    assert_tree(&clients, &zab, &saved);
 }
 
 #[test]
@@ -139,14 +138,14 @@ fn ensemble_is_restored_through_a_standalone_server() {
     let refused = restore(ensemble.running(follower).unwrap(), b"");
     assert!(refused.status == 503 && refused.text().contains("standalone"), "{}", refused.text());
 
-    let mut standalone = Standalone::start("admin-ensemble-seed", Zab, "");
-    restore_and_wait(&standalone.server, &file);
-    standalone.server.terminate().unwrap();
+    let mut seed = standalone("admin-ensemble-seed", Zab, "");
+    restore_and_wait(&seed, &file);
+    seed.terminate().unwrap();
     for id in ensemble.ids() {
         let files = ensemble.running(id).unwrap().data_directory().join("version-2");
         ensemble.kill(id).unwrap();
         fs::remove_dir_all(&files).unwrap();
-        copy_files(&standalone.server.data_directory().join("version-2"), &files);
+        copy_files(&seed.data_directory().join("version-2"), &files);
     }
     start(&mut ensemble);
     assert_tree(&clients, ensemble.running(1).unwrap(), &saved);
@@ -157,6 +156,6 @@ fn ensemble_is_restored_through_a_standalone_server() {
 #[test]
 fn disabled_commands_are_unavailable() {
     let lines = "admin.snapshot.enabled=false\nadmin.restore.enabled=false\n";
-    let zab = Standalone::start("admin-disabled", Zab, lines);
-    assert_eq!([snapshot(&zab.server).status, restore(&zab.server, b"").status], [503, 503]);
+    let zab = standalone("admin-disabled", Zab, lines);
+    assert_eq!([snapshot(&zab).status, restore(&zab, b"").status], [503, 503]);
 }

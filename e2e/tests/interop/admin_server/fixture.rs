@@ -16,19 +16,9 @@ pub(crate) const SUPERUSER: &str =
     "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
 pub(crate) const AS_SUPERUSER: &str = "Authorization: digest super:secret\r\n";
 
-/// A standalone server and its scratch directory.
-pub(crate) struct Standalone {
-    pub(crate) server: Server,
-    pub(crate) scratch: Scratch,
-}
-
-impl Standalone {
-    pub(crate) fn start(name: &str, kind: Kind, lines: &str) -> Self {
-        let scratch = Scratch::new(&format!("{name}-{kind:?}")).unwrap();
-        let lines = format!("{ADMIN_SERVER}{SUPERUSER}{lines}");
-        let server = Server::serve_standalone(kind, scratch.path(), &lines).unwrap();
-        Self { server, scratch }
-    }
+/// Starts a standalone server with an AdminServer and a superuser.
+pub(crate) fn standalone(name: &str, kind: Kind, lines: &str) -> Server {
+    Server::temporary(name, kind, &format!("{ADMIN_SERVER}{SUPERUSER}{lines}")).unwrap()
 }
 
 /// An HTTP response.

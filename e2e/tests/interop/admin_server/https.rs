@@ -5,13 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 use e2e::local::server::Kind::{self, Java, Zab};
-use e2e::local::server::TIMEOUT;
+use e2e::local::server::{Server, TIMEOUT};
 use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
 use serde_json::Value;
 use testkit::pki::Authority;
 
-use super::fixture::{Standalone, get, get_as};
+use super::fixture::{get, get_as, standalone};
 
 /// A CA, and the stores of a server and of its clients.
 struct Files {
@@ -70,11 +70,11 @@ impl Files {
     }
 }
 
-fn start(name: &str, kind: Kind, lines: &str) -> (Standalone, SocketAddr) {
-    let standalone = Standalone::start(name, kind, lines);
-    let address = standalone.server.admin_address().unwrap();
+fn start(name: &str, kind: Kind, lines: &str) -> (Server, SocketAddr) {
+    let server = standalone(name, kind, lines);
+    let address = server.admin_address().unwrap();
     poll_for(TIMEOUT, "the AdminServer", || Ok(TcpStream::connect(address).ok())).unwrap();
-    (standalone, address)
+    (server, address)
 }
 
 #[test]
@@ -121,11 +121,11 @@ fn each_mode_admits_only_its_transports() {
     ] {
         // These ports ask for no certificate, so they need no trust store.
         let lines = format!("{prefix}keyStore.location={}\n{lines}\n", files.path("server"));
-        let (standalone, address) = start("https-modes", Zab, &lines);
+        let (server, address) = start("https-modes", Zab, &lines);
         // Connections that never complete a handshake exceed the limits, and must be evicted.
         let _idle: Vec<_> = (0..40).map(|_| TcpStream::connect(address).unwrap()).collect();
         assert_eq!(files.statuses(address, "/commands/ruok", &[]), admin, "{lines}");
-        let address = standalone.server.http_address();
+        let address = server.http_address();
         assert_eq!(files.statuses(address, "/metrics", &[]), metrics, "{lines}");
         let scheme = if metrics[0] == 200 { "http" } else { "https" };
         let counted = format!("\ninsecure_admin_count {}\n", u8::from(admin == [200, 200]));
@@ -150,7 +150,7 @@ fn shared_port_keeps_the_rules_of_the_admin_server() {
              metricsProvider.httpPort={port}\n",
             files.lines("ssl.quorum.", "ca")
         );
-        let _server = Standalone::start("https-shared", Zab, &lines);
+        let _server = standalone("https-shared", Zab, &lines);
         let address = ([127, 0, 0, 1], port).into();
         assert_eq!(files.statuses(address, "/commands/ruok", &["user"]), admin, "{lines}");
         assert_eq!(files.statuses(address, "/livez", &["user"]), metrics, "{lines}");
@@ -160,7 +160,7 @@ fn shared_port_keeps_the_rules_of_the_admin_server() {
 #[test]
 fn unusable_stores_disable_the_admin_server_but_not_the_server() {
     let lines = "admin.forceHttps=true\nssl.quorum.keyStore.location=missing.pem\n";
-    let Standalone { server, scratch: _scratch } = Standalone::start("https-unusable", Zab, lines);
+    let server = standalone("https-unusable", Zab, lines);
     let disabled = || Ok(server.log().contains("the AdminServer is disabled").then_some(()));
     poll_for(TIMEOUT, "the warning", disabled).unwrap();
     TcpStream::connect(server.admin_address().unwrap()).unwrap_err();
@@ -170,7 +170,7 @@ fn unusable_stores_disable_the_admin_server_but_not_the_server() {
 fn renewed_certificate_is_served_and_reported_without_a_restart() {
     let files = Files::new("https-reload-files");
     let lines = files.lines("ssl.", "ca") + "zab.httpTls=optional\n";
-    let (Standalone { server, scratch: _scratch }, _) = start("https-reload", Zab, &lines);
+    let (server, _) = start("https-reload", Zab, &lines);
     let wait_for = |what: &str, condition: &dyn Fn(&Value) -> bool| {
         let found = || {
             let status: Value = serde_json::from_str(&server.http_get("/status")?.1)?;
@@ -212,7 +212,7 @@ fn no_response_and_no_log_line_shows_a_secret() {
          -Dzookeeper.SASLAuthenticationProvider.superPassword=hunter2 -Dmy.login=hunter2\n",
         files.lines("ssl.quorum.", "ca")
     );
-    let (Standalone { server, scratch: _scratch }, _) = start("https-secrets", Zab, &lines);
+    let (server, _) = start("https-secrets", Zab, &lines);
     let links = get(&server, "");
     let commands = links.text().split("/commands/").skip(1).filter_map(|it| it.split('"').next());
     let commands: Vec<_> = commands.collect();

@@ -11,7 +11,7 @@ use e2e::scratch::free_port;
 use e2e::wait::poll_for;
 use serde_json::{Value, json};
 
-use super::fixture::{LONG_SESSIONS, Standalone, busy_client, get, layout, send};
+use super::fixture::{LONG_SESSIONS, busy_client, get, layout, send, standalone};
 
 /// The commands whose responses have the same keys and types, with their aliases.
 const SAME_SHAPE: &str = "configuration conf config connections cons dirs dump get_trace_mask gtmk \
@@ -71,8 +71,7 @@ fn assert_same_text(java: &Server, zab: &Server, command: &str) {
 #[test]
 fn standalone_server_matches_apache_zookeeper() {
     let clients = Clients::new().unwrap();
-    let both = [Java, Zab].map(|kind| Standalone::start("admin-standalone", kind, LONG_SESSIONS));
-    let [java, zab] = [&both[0].server, &both[1].server];
+    let [java, zab] = &[Java, Zab].map(|kind| standalone("admin-standalone", kind, LONG_SESSIONS));
     let busy = [java, zab].map(|server| busy_client(&clients, server));
     for (client, _) in &busy {
         // `hash` lists every 128th zxid.
@@ -219,8 +218,7 @@ fn read_only_server_matches_apache_zookeeper_and_is_not_ready() {
 #[test]
 fn long_lists_merge_the_watches_of_all_shards() {
     let (clients, paths) = (Clients::new().unwrap(), 3000);
-    let zab = Standalone::start("admin-lists", Zab, "zab.ioShards=3\n");
-    let server = &zab.server;
+    let server = &standalone("admin-lists", Zab, "zab.ioShards=3\n");
     let sessions = [(); 3].map(|()| clients.connect(&server.client_address().to_string()).unwrap());
     for (client, _) in &sessions {
         let names: Vec<String> = (0..paths).map(|number| format!("/watched-{number}")).collect();
@@ -247,7 +245,7 @@ fn admin_server_can_share_the_port_of_the_metrics_and_use_another_url() {
     let port = free_port();
     let lines =
         format!("admin.serverPort={port}\nmetricsProvider.httpPort={port}\nadmin.commandURL=/a\n");
-    let _zab = Standalone::start("admin-shared", Zab, &lines);
+    let _zab = standalone("admin-shared", Zab, &lines);
     let status = |request| send(([127, 0, 0, 1], port).into(), request, "", &[]).status;
     let requests = ["GET /a/ruok", "GET /metrics", "GET /readyz", "GET /commands/ruok"];
     assert_eq!(requests.map(status), [200, 200, 200, 404]);
@@ -257,8 +255,8 @@ fn admin_server_can_share_the_port_of_the_metrics_and_use_another_url() {
 fn server_starts_even_if_the_admin_port_is_taken() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let lines = format!("admin.serverPort={}\n", taken.local_addr().unwrap().port());
-    let zab = Standalone::start("admin-taken", Zab, &lines);
+    let zab = standalone("admin-taken", Zab, &lines);
     let warning = "failed to listen on admin.serverPort";
-    poll_for(TIMEOUT, warning, || Ok(zab.server.log().contains(warning).then_some(()))).unwrap();
-    assert_eq!(zab.server.mode().as_deref(), Some("standalone"));
+    poll_for(TIMEOUT, warning, || Ok(zab.log().contains(warning).then_some(()))).unwrap();
+    assert_eq!(zab.mode().as_deref(), Some("standalone"));
 }

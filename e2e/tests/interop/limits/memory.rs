@@ -126,8 +126,7 @@ impl Writer {
 #[tokio::test]
 #[ignore = "writes gigabytes, and needs root"]
 async fn refilling_with_larger_values_stays_within_the_limit() {
-    let scratch = Scratch::new("memory-refill").unwrap();
-    let server = Server::serve_standalone(Kind::Zab, scratch.path(), &lines(1024)).unwrap();
+    let server = Server::temporary("memory-refill", Kind::Zab, &lines(1024)).unwrap();
     let (limit, mut writer) = (Limit::apply(&server, 1024), Writer::new(&server, 460).await);
     for value_bytes in [1000, 2000, 5000, 20_000, 100_000, 400_000] {
         writer.delete(90).await;
@@ -192,8 +191,8 @@ impl Download {
 #[ignore = "writes gigabytes, and needs root"]
 async fn slow_downloads_of_a_changing_tree_succeed_within_the_limit() {
     for value_bytes in [10_000, 300] {
-        let (scratch, lines) = (Scratch::new("memory-backup").unwrap(), lines(256) + ADMIN_SERVER);
-        let server = Server::serve_standalone(Kind::Zab, scratch.path(), &lines).unwrap();
+        let lines = lines(256) + ADMIN_SERVER;
+        let server = Server::temporary("memory-backup", Kind::Zab, &lines).unwrap();
         let (limit, mut writer) = (Limit::apply(&server, 256), Writer::new(&server, 122).await);
         writer.fill(value_bytes).await;
         let url = format!("http://{}/backup/v1/snapshot", server.client_address());

@@ -68,12 +68,8 @@ fn serve(kind: Kind, name: &str, lines: &str, workload: impl AsyncFnOnce(SocketA
         Kind::Zab => Program::of(kind).unwrap(),
     };
     let zoo_cfg = &format!("tickTime=2000\nzab.memoryBytes={}\n{lines}", 1 << 30);
-    let (directory, client_port) = (scratch.path(), free_port());
-    let setup = Setup { directory, client_port, server_id: None, zoo_cfg, prefix: &[] };
-    let mut server = Server::start(&program, &setup).unwrap();
-    server.wait_until_serving().unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(workload(server.client_address()));
+    let server = Server::serve(&program, scratch.path(), zoo_cfg).unwrap();
+    e2e::wait::block_on(workload(server.client_address()));
 }
 
 async fn connect(server: SocketAddr) -> Connection {

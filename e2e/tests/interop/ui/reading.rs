@@ -174,8 +174,7 @@ fn check_markup(page: &mut Page) -> Result<()> {
 
 #[test]
 fn large_parent_scrolls_and_a_larger_one_is_listed_only_on_request() -> Result<()> {
-    let scratch = Scratch::new("ui-large")?;
-    let server = Server::serve_standalone(Zab, scratch.path(), "")?;
+    let server = Server::temporary("ui-large", Zab, "")?;
     let mut page = Page::open(&server.client_address().to_string(), &[])?;
     page.create("/large", "")?;
     let paths = Vec::from_iter((0..100_000).map(|number| format!("/large/part-{number:05}")));
@@ -215,8 +214,7 @@ fn large_parent_scrolls_and_a_larger_one_is_listed_only_on_request() -> Result<(
 
 #[test]
 fn apache_zookeeper_counts_a_subtree_only_on_request() -> Result<()> {
-    let scratch = Scratch::new("ui-apache")?;
-    let server = Server::serve_standalone(Java, scratch.path(), "")?;
+    let server = Server::temporary("ui-apache", Java, "")?;
     let mut page = Page::open(&server.client_address().to_string(), &[])?;
     page.create("/app/a/b/c", "")?;
     page.visit("/app")?;

@@ -6,8 +6,8 @@ use jute::request::{AddWatchRequest, PathRequest, ReadRequest};
 use jute::{ErrorCode, OpCode};
 use tree::acl::digest_id;
 
-use super::server::Server;
 use super::session::{Session, all_for};
+use crate::server::Server;
 
 #[test]
 fn digest_hash_is_shown_only_with_admin_permission_cve_2019_0201() {

@@ -6,8 +6,8 @@ use jute::data::Acl;
 use jute::request::ReadRequest;
 use jute::{ErrorCode, OpCode};
 
-use super::server::{SUPERUSER, Server, command, dial, exchange};
 use super::session::{Session, all_for};
+use crate::server::{SUPERUSER, Server, command, dial, exchange};
 
 const SNAPSHOT: &str = "GET /commands/snapshot";
 const RESTORE: &str = "POST /commands/restore";

@@ -9,8 +9,8 @@ use testkit::free_port;
 use testkit::pki::Authority;
 
 use super::backup_source::{download, settings};
-use super::server::{SUPERUSER, Server, dial, exchange};
 use super::session::{Session, all_for};
+use crate::server::{SUPERUSER, Server, command, dial, exchange};
 
 const ROUTES: [&str; 4] = [
     "/backup/v1/info",
@@ -51,7 +51,7 @@ async fn backup_routes_refuse_all_but_the_superuser() {
 
 #[tokio::test]
 async fn server_without_a_superuser_names_the_setting() {
-    let server = Server::start_without_superuser();
+    let server = Server::start_with(command(".".as_ref()), "");
     let message = denial(settings(&[server.client_port], SUPERUSER)).await;
     assert!(message.contains("this server has none; set DigestAuthentication"), "{message}");
 }

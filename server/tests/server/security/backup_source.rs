@@ -10,7 +10,7 @@ use testkit::free_port;
 use tree::{ApplyMode, DataTree};
 use zab_server::core_loop::wall_ms;
 
-use super::server::{SUPERUSER, Server, WAIT_TIMEOUT};
+use crate::server::{SUPERUSER, Server, WAIT_TIMEOUT};
 
 pub(crate) fn settings(ports: &[u16], credentials: &str) -> Settings {
     let (user, password) = credentials.split_once(':').unwrap();

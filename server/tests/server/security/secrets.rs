@@ -9,8 +9,8 @@ use testkit::free_port;
 use testkit::pki::Authority;
 use tree::acl::digest_id;
 
-use super::server::{SUPERUSER, Server, WAIT_TIMEOUT, command};
 use super::session::{Session, all_for};
+use crate::server::{SUPERUSER, Server, WAIT_TIMEOUT, command};
 
 /// Every password in these tests contains this word.
 const MARK: &str = "kestrel";

@@ -11,7 +11,7 @@ use jute::{Decode as _, Encode, ErrorCode, OpCode};
 use sasl::{DigestClient, Login, Service};
 use testkit::raw_client::{RawClient, SessionState};
 
-use super::server::{SUPERUSER, Server, dial};
+use crate::server::{SUPERUSER, Server, dial};
 
 pub(crate) type Outcome<T = ()> = Result<T, ErrorCode>;
 

@@ -6,8 +6,8 @@ use jute::ErrorCode;
 use jute::data::Acl;
 use testkit::free_port;
 
-use super::server::Server;
 use super::session::{Session, all_for};
+use crate::server::Server;
 
 const AUTH_REQUIRED: ErrorCode = ErrorCode::SessionClosedRequireSaslAuth;
 

@@ -10,69 +10,54 @@ use jute::data::Stat;
 use jute::keeper::{KeeperRead, KeeperReads};
 use jute::request::{AddWatchRequest, ReadRequest, SetDataRequest, SetWatches, xid};
 use jute::{Decode as _, Encode, OpCode};
-use tempfile::TempDir;
 use testkit::frames;
-use testkit::process::{self, Process};
+use testkit::process;
 use testkit::raw_client::RawClient;
 
-use super::harness::{NO_DEFAULT_PORTS, client_address, http_get, standalone};
-
-/// A standalone server that may open 1,024 files.
-struct Fixture {
-    process: Process,
-    _home: TempDir,
-}
+use super::harness::http_get;
+use crate::server::Server;
 
 fn shards_or(default: usize) -> usize {
     std::env::var("SHARDS").map_or(default, |count| count.parse().unwrap())
 }
 
-impl Fixture {
-    fn start(shards: usize, memory_mib: u64, lines: &str) -> Self {
-        let home = tempfile::tempdir().unwrap();
-        let zoo_cfg = format!(
-            "dataDir=data\npreAllocSize=1024\nmaxClientCnxns=0\nmaxSessionTimeout=600000\n\
-             4lw.commands.whitelist=*\nzab.ioShards={shards}\nzab.memoryBytes={}\n\
-             {NO_DEFAULT_PORTS}{}{lines}",
-            memory_mib << 20,
-            standalone(1)
-        );
-        fs::write(home.path().join("zoo.cfg"), zoo_cfg).unwrap();
-        let mut command = process::command("sh");
-        command.args(["-c", "ulimit -n 1024; exec \"$0\" zoo.cfg"]);
-        command.arg(env!("CARGO_BIN_EXE_zab-server")).current_dir(home.path());
-        let mut process = Process::start(command, &home.path().join("log")).unwrap();
-        process.wait_until_serving(client_address(1).parse().unwrap()).unwrap();
-        Self { process, _home: home }
-    }
-
-    #[track_caller]
-    fn assert_peak_below(&self, limit_mib: u64) {
-        let peak_mib = process::peak_mib(self.process.id()).unwrap();
-        println!("peak: {peak_mib} MiB");
-        assert!(peak_mib < limit_mib);
-    }
-
-    /// Returns how often the threads whose names start with `prefix` have gone to sleep.
-    fn sleeps(&self, prefix: &str) -> u64 {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.process.id())).unwrap();
-        let counts = threads.filter_map(|thread| {
-            let status = fs::read_to_string(thread.ok()?.path().join("status")).ok()?;
-            let rest = status.strip_prefix("Name:\t")?.strip_prefix(prefix)?;
-            let count = rest.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
-            count.trim().parse::<u64>().ok()
-        });
-        counts.sum()
-    }
+/// Starts a standalone server that may open 1,024 files.
+fn start(shards: usize, memory_mib: u64, lines: &str) -> Server {
+    let lines = format!(
+        "maxClientCnxns=0\nmaxSessionTimeout=600000\nzab.ioShards={shards}\nzab.memoryBytes={}\n{lines}",
+        memory_mib << 20
+    );
+    let mut command = process::command("sh");
+    command.args(["-c", "ulimit -n 1024; exec \"$0\" \"$1\"", env!("CARGO_BIN_EXE_zab-server")]);
+    Server::start_with(command, &lines)
 }
 
-fn try_connect() -> Option<RawClient> {
-    RawClient::connect(client_address(1).parse().unwrap(), 600_000).ok()
+#[track_caller]
+fn assert_peak_below(server: &Server, limit_mib: u64) {
+    let peak_mib = process::peak_mib(server.process.id()).unwrap();
+    println!("peak: {peak_mib} MiB");
+    assert!(peak_mib < limit_mib);
+}
+
+/// Returns how often the threads whose names start with `prefix` have gone to sleep.
+fn sleeps(server: &Server, prefix: &str) -> u64 {
+    let threads = fs::read_dir(format!("/proc/{}/task", server.process.id())).unwrap();
+    let counts = threads.filter_map(|thread| {
+        let status = fs::read_to_string(thread.ok()?.path().join("status")).ok()?;
+        let rest = status.strip_prefix("Name:\t")?.strip_prefix(prefix)?;
+        let count = rest.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse::<u64>().ok()
+    });
+    counts.sum()
+}
+
+fn try_connect(server: &Server) -> Option<RawClient> {
+    RawClient::connect(([127, 0, 0, 1], server.client_port).into(), 600_000).ok()
 }
 
 /// Opens sessions, which go to the shards in the order of their ids.
-fn connect(count: usize) -> Vec<RawClient> {
-    (0..count).map(|_| try_connect().unwrap()).collect()
+fn connect(server: &Server, count: usize) -> Vec<RawClient> {
+    (0..count).map(|_| try_connect(server).unwrap()).collect()
 }
 
 #[track_caller]
@@ -100,13 +85,14 @@ fn watch(clients: &mut [RawClient], count: usize) {
 fn write_wakes_only_the_shard_of_its_client() {
     const WRITES: u64 = 300;
     let shards = shards_or(15);
-    let server = Fixture::start(shards, 1024, "");
-    let mut clients = connect(shards);
+    let server = start(shards, 1024, "");
+    let mut clients = connect(&server, shards);
     watch(&mut clients, 1);
+    let count = || ["", "shard"].map(|prefix| sleeps(&server, prefix));
     for (shard, writer) in (0..2).zip(&mut clients) {
-        let (start, before) = (Instant::now(), [server.sleeps(""), server.sleeps("shard")]);
+        let (start, before) = (Instant::now(), count());
         (0..WRITES).for_each(|_| write(writer, "/", b""));
-        let (all, of_shards) = (server.sleeps("") - before[0], server.sleeps("shard") - before[1]);
+        let (all, of_shards) = (count()[0] - before[0], count()[1] - before[1]);
         println!("{WRITES} writes on shard {shard}: {all} wake-ups, {of_shards} of shards");
         // Timers wake each shard about 8 times per second.
         let by_timers = shards as u64 * 16 * (start.elapsed().as_secs() + 1);
@@ -123,8 +109,8 @@ fn write_wakes_only_the_shard_of_its_client() {
 /// Without a wake-up, each event would wait 125 ms on average for the shard's next timer.
 #[test]
 fn event_reaches_a_sleeping_shard_at_once() {
-    let _server = Fixture::start(2, 1024, "");
-    let mut clients = connect(2);
+    let server = start(2, 1024, "");
+    let mut clients = connect(&server, 2);
     let waits = (0..21).map(|_| {
         call(&mut clients[1], OpCode::Exists, &ReadRequest { path: "/".into(), watch: true });
         write(&mut clients[0], "/", b"");
@@ -139,9 +125,9 @@ fn event_reaches_a_sleeping_shard_at_once() {
 
 #[test]
 fn every_shard_sends_each_event_once_and_before_the_data() {
-    let _server = Fixture::start(shards_or(4), 1024, "");
+    let server = start(shards_or(4), 1024, "");
     let (mut readers, mut writer, is_done) =
-        (connect(4), try_connect().unwrap(), &AtomicBool::new(false));
+        (connect(&server, 4), try_connect(&server).unwrap(), &AtomicBool::new(false));
     let read = |reader: &mut RawClient| {
         let (mut events, mut zxid) = (0, 0);
         while !is_done.load(Ordering::Relaxed) {
@@ -177,8 +163,8 @@ fn every_shard_sends_each_event_once_and_before_the_data() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn leaked_connections_leave_descriptors_for_the_server() {
     zab_server::runtime::descriptors::raise_open_files_max();
-    let server = Fixture::start(shards_or(63), 1024, "localSessionsEnabled=true\n");
-    let mut leaked = Vec::from_iter(std::iter::from_fn(try_connect));
+    let server = start(shards_or(63), 1024, "localSessionsEnabled=true\n");
+    let mut leaked = Vec::from_iter(std::iter::from_fn(|| try_connect(&server)));
     let open = fs::read_dir(format!("/proc/{}/fd", server.process.id())).unwrap().count();
     println!("{} clients, {open} descriptors", leaked.len());
     // A kernel without scheduler statistics saves one descriptor for each shard.
@@ -190,13 +176,14 @@ fn leaked_connections_leave_descriptors_for_the_server() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn top_samples_the_watches_of_the_whole_server() {
-    let server = Fixture::start(shards_or(63), 256, "");
-    let mut clients = connect(63);
+    let server = start(shards_or(63), 256, "");
+    let mut clients = connect(&server, 63);
     watch(&mut clients, 1000);
-    let response = http_get(&client_address(1), api::top::TOP_PATH).unwrap();
+    let response =
+        http_get(&format!("127.0.0.1:{}", server.client_port), api::top::TOP_PATH).unwrap();
     let body = &response[response.find('{').unwrap()..=response.rfind('}').unwrap()];
     let mut samples = serde_json::from_str::<api::top::Report>(body).unwrap().samples;
-    server.assert_peak_below(256);
+    assert_peak_below(&server, 256);
     samples.retain(|sample| sample.kind == api::top::Kind::Watch);
     let estimate: u32 = samples.iter().map(|sample| sample.count).sum();
     assert!(samples.len() <= 2048 && estimate.abs_diff(63_000) < 31, "{estimate}");
@@ -205,17 +192,17 @@ fn top_samples_the_watches_of_the_whole_server() {
 #[test]
 #[ignore = "sets 1.3 million watches; the stage abuse runs it"]
 fn clients_that_watch_the_same_paths_stay_connected() {
-    let server = Fixture::start(shards_or(15), 256, "");
-    let mut clients = connect(64);
+    let server = start(shards_or(15), 256, "");
+    let mut clients = connect(&server, 64);
     watch(&mut clients, 20_000);
     clients.iter_mut().for_each(|client| write(client, "/", b""));
-    server.assert_peak_below(256);
+    assert_peak_below(&server, 256);
 }
 
 /// Sends 16 multi reads at once, each for `count` times `path`.
 fn read_at_once(path: &str, count: usize) {
-    let server = Fixture::start(shards_or(15), 512, "zab.keeperExtensions=true\n");
-    let (mut clients, mut frame) = (connect(16), BytesMut::new());
+    let server = start(shards_or(15), 512, "zab.keeperExtensions=true\n");
+    let (mut clients, mut frame) = (connect(&server, 16), BytesMut::new());
     // A response has a copy of a value of this size.
     write(&mut clients[0], "/", &[0; 900]);
     let reads = Vec::from_iter((0..count).map(|_| KeeperRead::new(OpCode::GetData, path.into())));
@@ -231,7 +218,7 @@ fn read_at_once(path: &str, count: usize) {
             });
         }
     });
-    server.assert_peak_below(512);
+    assert_peak_below(&server, 512);
 }
 
 #[test]

@@ -35,26 +35,21 @@ impl Server {
     pub(crate) fn spawn(directory: TempDir, lines: &str, variables: &[(&str, &str)]) -> Self {
         let digest = tree::acl::digest_id(SUPERUSER);
         let lines = format!("DigestAuthenticationProvider.superDigest={digest}\n{lines}");
-        Self::spawn_with_only(directory, &lines, variables)
+        let mut command = command(directory.path());
+        command.envs(variables.iter().copied());
+        Self::launch(command, directory, &lines)
     }
 
-    pub(crate) fn start_without_superuser() -> Self {
-        let mut server = Self::spawn_with_only(tempfile::tempdir().unwrap(), "", &[]);
+    /// Starts a server through `command`, without a superuser, and waits until it serves.
+    pub(crate) fn start_with(command: Command, lines: &str) -> Self {
+        let mut server = Self::launch(command, tempfile::tempdir().unwrap(), lines);
         server.wait_until_serving();
         server
     }
 
-    fn spawn_with_only(directory: TempDir, lines: &str, variables: &[(&str, &str)]) -> Self {
-        let [client_port, http_port] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
-        let zoo_cfg = format!(
-            "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={client_port}\n\
-             metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n\
-             admin.serverAddress=127.0.0.1\nadmin.serverPort={http_port}\n\
-             admin.rateLimiterIntervalInMS=0\n{lines}"
-        );
-        fs::write(directory.path().join("zoo.cfg"), process::large_host(lines) + &zoo_cfg).unwrap();
-        let mut command = command(directory.path());
-        command.arg("zoo.cfg").envs(variables.iter().copied());
+    fn launch(mut command: Command, directory: TempDir, lines: &str) -> Self {
+        let [client_port, http_port] = write_zoo_cfg(directory.path(), lines);
+        command.arg("zoo.cfg").current_dir(directory.path());
         let process = Process::start(command, &directory.path().join("server.log")).unwrap();
         Self { client_port, http_port, process, _directory: directory }
     }
@@ -82,6 +77,19 @@ impl Server {
         let response = exchange(self.http_port, request.as_bytes());
         (response[9..12].parse().unwrap(), response)
     }
+}
+
+/// Writes a `zoo.cfg` that ends with `lines`. Returns its client port and its HTTP port.
+pub(crate) fn write_zoo_cfg(directory: &Path, lines: &str) -> [u16; 2] {
+    let [client_port, http_port] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
+    let zoo_cfg = format!(
+        "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={client_port}\n\
+         metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n\
+         admin.serverAddress=127.0.0.1\nadmin.serverPort={http_port}\n\
+         admin.rateLimiterIntervalInMS=0\n{lines}"
+    );
+    fs::write(directory.join("zoo.cfg"), process::large_host(lines) + &zoo_cfg).unwrap();
+    [client_port, http_port]
 }
 
 /// Returns a command that runs the server in `directory`, with an empty environment.
