@@ -14,6 +14,7 @@ use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
 use e2e::workload::{self, Outcome, Plan};
 use testkit::background::Background;
+use testkit::wait::InTime as _;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -113,7 +114,8 @@ impl Step {
     fn prepare(&self, directory: &Path) -> Result<()> {
         if self.converts {
             let mut command = Command::new(server::binary()?);
-            let output = command.arg("--downgrade-data").arg(directory.join("zoo.cfg")).output()?;
+            let output =
+                command.arg("--downgrade-data").arg(directory.join("zoo.cfg")).output_in_time()?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }
         Ok(())

@@ -46,6 +46,7 @@ impl Java {
     fn settings(&mut self, file: &[u8]) -> Option<String> {
         writeln!(self.requests, "{}", hex::encode(file)).unwrap();
         let mut response = String::new();
+        let _limit = testkit::wait::limit("the response of Java");
         assert!(self.responses.read_line(&mut response).unwrap() > 0, "the Java process exited");
         let response = response.trim_end().to_owned();
         (response != "refused").then_some(response)

@@ -434,7 +434,8 @@ mod tests {
         let background = Background::new().unwrap();
         let proxy = ApiProxy::start(upstream, Box::new(|| ()));
         let proxy = background.runtime().block_on(proxy).unwrap();
-        let mut client = TcpStream::connect(proxy.address()).unwrap();
+        let mut client =
+            testkit::raw_client::open_socket(proxy.address(), crate::wait::TIMEOUT).unwrap();
         client.write_all(WRITE).unwrap();
         let mut response = String::new();
         client.read_to_string(&mut response).unwrap();

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 
 use anyhow::{Context as _, Result, ensure};
 use client::Watch;
@@ -16,7 +15,7 @@ use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::wait::poll_for;
-use testkit::raw_client::RawClient;
+use testkit::raw_client::{RawClient, open_socket};
 
 use crate::admin_server::fixture::{LONG_SESSIONS, busy_client, layout, standalone};
 
@@ -109,7 +108,7 @@ fn statistics_include_the_request_that_was_just_answered() {
 #[test]
 fn trace_mask_may_arrive_after_its_word() {
     let zab = standalone("words-mask", Zab, "");
-    let mut stream = TcpStream::connect(zab.client_address()).unwrap();
+    let mut stream = open_socket(zab.client_address(), e2e::wait::TIMEOUT).unwrap();
     stream.write_all(b"stmk\xff").unwrap();
     assert_eq!(zab.four_letter_word("gtmk").unwrap(), "306");
     stream.write_all(&[0xff; 7]).unwrap();

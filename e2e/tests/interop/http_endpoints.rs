@@ -15,6 +15,7 @@ use e2e::local::server::{Server, TIMEOUT, binary};
 use e2e::promtool;
 use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
+use testkit::wait::InTime as _;
 
 #[test]
 fn promtool_accepts_the_metrics_of_every_role() {
@@ -62,7 +63,8 @@ fn metrics_count_each_operation_and_measure_the_disk() {
         futures::future::try_join(client.set_data("/a", b"", -1), client.get_data("/a", Watch::No))
     };
     clients.wait(futures::future::try_join_all([pair(), pair(), pair()])).unwrap();
-    let size = Command::new("df").args(["-B1", "--output=size"]).arg(server.directory()).output();
+    let size =
+        Command::new("df").args(["-B1", "--output=size"]).arg(server.directory()).output_in_time();
     let size = String::from_utf8(size.unwrap().stdout).unwrap();
     let size: f64 = size.lines().last().unwrap().trim().parse().unwrap();
     poll_for(TIMEOUT, "the expected samples", || {
@@ -181,7 +183,7 @@ fn configuration_error_names_file_line_key_and_expected_value() {
     let refused = |text: &str, variable: Option<(&str, &str)>, words: &[&str]| {
         fs::write(&file, text).unwrap();
         let mut command = Command::new(binary().unwrap());
-        let output = command.arg(&file).envs(variable).output().unwrap();
+        let output = command.arg(&file).envs(variable).output_in_time().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{stderr}");
         let line = stderr.lines().find(|line| line.contains("ERROR")).unwrap_or_default();

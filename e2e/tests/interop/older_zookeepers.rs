@@ -7,6 +7,7 @@ use e2e::local::migration::{Method, Report};
 use e2e::local::server::{Kind, Program, binary};
 use e2e::local::writers::Writers;
 use e2e::local::{java, process, tree_dump};
+use testkit::wait::InTime as _;
 
 const IDS: [u8; 3] = [1, 2, 3];
 
@@ -37,7 +38,7 @@ fn swap(version: &str) -> Result<Report> {
         for id in order {
             // The check reads the data while the running server writes it.
             let file = ensemble.directory_of(id).join("zoo.cfg");
-            let check = process::command(binary()?).arg("--check").arg(file).output()?;
+            let check = process::command(binary()?).arg("--check").arg(file).output_in_time()?;
             let finds_damage = String::from_utf8_lossy(&check.stderr).contains("no vote");
             ensure!(check.status.success() && !finds_damage, "{check:?}");
             ensemble.terminate(id)?;

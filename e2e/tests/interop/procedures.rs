@@ -14,7 +14,7 @@ use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::{Server, TIMEOUT, binary};
 use e2e::scratch::Scratch;
 use e2e::wait::poll_for;
-use testkit::process;
+use testkit::process::{self, InTime as _};
 
 const ALL: [u8; 3] = [1, 2, 3];
 
@@ -62,7 +62,7 @@ fn copy_data(from: &Path, to: &Path) -> Result<()> {
 }
 
 fn run_server(arguments: &[&str]) -> Result<Output> {
-    Ok(process::command(binary()?).args(arguments).env_remove("ZAB_SERVER").output()?)
+    Ok(process::command(binary()?).args(arguments).env_remove("ZAB_SERVER").output_in_time()?)
 }
 
 /// Starts a server that must refuse, and runs the command for `choice` from its message.

@@ -11,6 +11,7 @@ use e2e::local::server::{Program, Server, Setup};
 use e2e::local::tree_dump::{self, OWNER, TreeDump, creator_only};
 use e2e::local::{java, process};
 use e2e::scratch::{Scratch, free_port};
+use testkit::wait::InTime as _;
 
 const IDS: [u8; 3] = [1, 2, 3];
 
@@ -33,7 +34,7 @@ fn restore(source: &Path, options: &[&str], expected: &TreeDump) -> Result<()> {
     let scratch = Scratch::new("restored-files")?;
     let mut zab = process::command(e2e::zab_binary());
     zab.args(["restore", "--from-files", "--data-dir"]).arg(scratch.path().join("data"));
-    let output = zab.arg(source).args(options).output()?;
+    let output = zab.arg(source).args(options).output_in_time()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let server = Server::serve_standalone(Zab, scratch.path(), "")?;
     let address = server.client_address().to_string();

@@ -7,7 +7,7 @@ use e2e::local::{java, server};
 use e2e::scratch::{Scratch, free_port};
 use jute::OpCode;
 use jute::request::PathRequest;
-use testkit::process::{self, Process};
+use testkit::process::{self, InTime as _, Process};
 use testkit::raw_client::RawClient;
 
 const FLAG: &str = "-Dzookeeper.sessionRequireClientSASLAuth";
@@ -38,10 +38,10 @@ fn check_fails_unless_it_finds_the_login_that_java_requires() {
 
         let mut check = Command::new(server::binary().unwrap());
         check.args(["--check", "zoo.cfg"]).current_dir(home);
-        let refusal = check.output().unwrap();
+        let refusal = check.output_in_time().unwrap();
         let text = String::from_utf8_lossy(&refusal.stderr);
         assert!(!refusal.status.success() && text.contains("sessionRequireClient"), "{text}");
-        let accepted = check.envs(variables).output().unwrap();
+        let accepted = check.envs(variables).output_in_time().unwrap();
         assert!(accepted.status.success(), "{accepted:?}");
     }
 }

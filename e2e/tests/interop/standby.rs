@@ -17,6 +17,7 @@ use e2e::scratch::free_port;
 use e2e::wait::poll_for;
 use serde_json::Value;
 use testkit::pki::Authority;
+use testkit::wait::InTime as _;
 
 use crate::quorum_sasl::{PASSWORD, REQUIRED, write_jaas};
 use crate::quorum_tls::scenarios::{ALL, write_stores};
@@ -263,8 +264,9 @@ impl Standby {
     fn run_step(&self, words: &[&str], servers: &[Server]) -> Result<()> {
         let mut command = testkit::process::command(e2e::zab_binary());
         command.arg("standby").args(words).arg(self.directory.join("members"));
-        let output =
-            command.args(servers.iter().map(|it| it.http_address().to_string())).output()?;
+        let output = command
+            .args(servers.iter().map(|it| it.http_address().to_string()))
+            .output_in_time()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         write_file(&self.directory, "members", output.stdout).map(drop)
     }

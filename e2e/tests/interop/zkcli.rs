@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use e2e::local::server::{Kind, Server, write_file};
 use e2e::local::{java, process};
 use e2e::scratch::{Scratch, free_port};
+use testkit::wait::InTime as _;
 
 /// Each line is one run of zkCli, in this order. Semicolons separate the commands of one run.
 const CASES: &str = include_str!("zkcli/cases.txt");
@@ -49,7 +50,7 @@ fn run_apache() -> Result<Vec<Outcome>> {
     for (address, case) in &cases {
         command.arg(address).arg(case);
     }
-    let output = command.output()?;
+    let output = command.output_in_time()?;
     let (printed, errors) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
     ensure!(output.status.success(), "the driver failed: {errors}");
     let mut outcomes = Vec::new();
@@ -80,7 +81,7 @@ fn run_zab(uses_arguments: bool) -> Result<Vec<Outcome>> {
         } else {
             command.stdin(File::open(write_file(directory, "input", case.replace(';', "\n"))?)?);
         }
-        let output = command.output()?;
+        let output = command.output_in_time()?;
         let (printed, errors) = (str::from_utf8(&output.stdout)?, str::from_utf8(&output.stderr)?);
         outcomes.push(outcome(output.status.code().unwrap(), printed, errors));
     }

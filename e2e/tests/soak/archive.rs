@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use e2e::commands::run;
-use e2e::local::process::{self, Process};
+use e2e::local::process::{self, InTime as _, Process};
 use e2e::local::server::{Kind, Server, TIMEOUT};
 use e2e::local::tree_dump::{self, TreeDump};
 use e2e::wait::poll_for;
@@ -54,7 +54,7 @@ impl Archive {
         let directory = testbed.ensemble.directory().join("restored");
         let restore = |option: &str| {
             let mut command = zab(&format!("restore --to {zxid:#x} {option} --data-dir"));
-            let output = command.arg(directory.join("data")).arg(&self.store).output()?;
+            let output = command.arg(directory.join("data")).arg(&self.store).output_in_time()?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             Ok(())
         };

@@ -21,10 +21,11 @@ use planner::plan::step::{
 use planner::stored::members_json::{
     Fence, MemberTable, StartupDirectives, VolumeAnswer, VolumeKind,
 };
+use testkit::wait::block_on;
 use zab_operator::{members, scrape};
 use zab_server::config::{Config, identity};
 
-use crate::local_servers::{Servers, block_on, copy_all, credentials, formed, ids, rendered};
+use crate::local_servers::{Servers, copy_all, credentials, formed, ids, rendered};
 
 #[test]
 fn each_pod_finds_itself_in_the_files_that_the_operator_renders() {

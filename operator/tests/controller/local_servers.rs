@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use planner::crd::ZabCluster;
 use planner::model::desired::{Desired, Settings};
@@ -15,13 +14,11 @@ use planner::observed::server_report::ServerReport;
 use planner::stored::members_json::MemberTable;
 use serde_json::json;
 use tempfile::TempDir;
+use testkit::wait::{TIMEOUT, block_on, poll_for};
 use zab_operator::session::Credentials;
 use zab_operator::{password, scrape};
 
 use crate::server_thread::ServerThread;
-
-/// How long to wait for an expected state.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The password of `super`.
 const PASSWORD: &str = "secret";
@@ -193,22 +190,13 @@ impl Servers {
         ids: &[u8],
         awaited: impl Fn(&[ServerReport]) -> bool,
     ) -> Vec<ServerReport> {
-        let start = Instant::now();
-        loop {
-            let reports: Result<Vec<_>, _> = ids.iter().map(|id| self.report(*id)).collect();
-            if let Ok(reports) = &reports
-                && awaited(reports)
-            {
-                return reports.clone();
-            }
-            assert!(start.elapsed() < TIMEOUT, "timed out; last reports: {reports:#?}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let check = || {
+            let reports = ids.iter().map(|id| self.report(*id)).collect::<Result<Vec<_>, _>>()?;
+            anyhow::ensure!(awaited(&reports), "{reports:#?}");
+            Ok(Some(reports))
+        };
+        poll_for(TIMEOUT, "the expected reports", check).unwrap()
     }
-}
-
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
 pub(crate) fn ids(ids: &[u8]) -> BTreeSet<ServerId> {

@@ -253,6 +253,7 @@ async fn write_is_cancelled_when_the_lease_is_lost() {
     let (fake, client) = Fake::start("/eviction", Behavior::Hang).await;
     let guard = guard(&client).await;
     let lose_lease = async {
+        let _limit = testkit::wait::limit("the eviction");
         while fake.seen("/eviction") == 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -8,6 +8,7 @@ use jute::frame;
 use jute::request::{ConnectRequest, ReadRequest, RequestHeader, SetWatches, xid};
 use jute::response::{ConnectResponse, ReplyHeader, StatResponse};
 use jute::{Decode, Encode, OpCode, Reader, Trailing};
+use testkit::wait::limit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -21,11 +22,13 @@ struct MockServer {
 
 impl MockServer {
     async fn accept(listener: &TcpListener) -> Self {
+        let _limit = limit("a connection");
         let (socket, _) = listener.accept().await.unwrap();
         Self { socket, input: BytesMut::new() }
     }
 
     async fn frame(&mut self) -> bytes::Bytes {
+        let _limit = limit("a frame");
         loop {
             if let Some(frame) = frame::take(&mut self.input, 1 << 20).unwrap() {
                 return frame;
@@ -73,6 +76,11 @@ impl MockServer {
     }
 }
 
+async fn next(events: &mut Events) -> Option<Event> {
+    let _limit = limit("an event");
+    events.recv().await
+}
+
 async fn connected() -> (TcpListener, MockServer, Client, Events) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = Config::new(&listener.local_addr().unwrap().to_string());
@@ -83,7 +91,7 @@ async fn connected() -> (TcpListener, MockServer, Client, Events) {
     };
     let (peer, client) = tokio::join!(serve, Client::connect(config));
     let (client, mut events) = client.unwrap();
-    assert!(matches!(events.recv().await, Some(Event::Connected { .. })));
+    assert!(matches!(next(&mut events).await, Some(Event::Connected { .. })));
     (listener, peer, client, events)
 }
 
@@ -99,11 +107,11 @@ async fn requests_in_flight_fail_when_the_connection_breaks_and_are_not_sent_aga
     assert_eq!(first.await.unwrap_err(), Error::Zookeeper(ErrorCode::NoNode));
     drop(peer);
     assert_eq!(second.await.unwrap_err(), Error::ConnectionLoss);
-    assert_eq!(events.recv().await, Some(Event::Disconnected));
+    assert_eq!(next(&mut events).await, Some(Event::Disconnected));
 
     let mut peer = MockServer::accept(&listener).await;
     assert_eq!(peer.handshake(6000).await, (SESSION.id, 9), "resumes with its last zxid");
-    assert!(matches!(events.recv().await, Some(Event::Connected { .. })));
+    assert!(matches!(next(&mut events).await, Some(Event::Connected { .. })));
     let third = client.start(OpCode::Sync, &request);
     let (header, _) = peer.request().await;
     assert_eq!(header, RequestHeader { xid: 1, op: OpCode::Sync.code() });
@@ -135,7 +143,7 @@ async fn armed_watches_are_set_again_on_the_next_connection_and_fired_ones_are_n
     let body = WatcherEvent { event, state: KeeperState::SyncConnected, path: "/fires" };
     peer.send(&[&|out| header.encode(out), &|out| body.encode(out)]).await;
     let fired = Event::Watch { event, path: "/fires".into(), zxid: 6 };
-    assert_eq!(events.recv().await, Some(fired));
+    assert_eq!(next(&mut events).await, Some(fired));
     drop(peer);
 
     let mut peer = MockServer::accept(&listener).await;
@@ -159,10 +167,10 @@ async fn expired_session_fails_every_later_request() {
     drop(peer);
     let mut peer = MockServer::accept(&listener).await;
     peer.handshake(0).await;
-    assert_eq!(events.recv().await, Some(Event::Disconnected));
-    assert_eq!(events.recv().await, Some(Event::Expired));
+    assert_eq!(next(&mut events).await, Some(Event::Disconnected));
+    assert_eq!(next(&mut events).await, Some(Event::Expired));
     assert_eq!(client.sync("/").await, Err(Error::SessionExpired));
-    assert_eq!(events.recv().await, None);
+    assert_eq!(next(&mut events).await, None);
 }
 
 #[tokio::test]
@@ -181,14 +189,14 @@ async fn session_of_a_read_only_server_is_not_resumed() {
     };
     let (peer, client) = tokio::join!(serve, Client::connect_allowing_read_only(config));
     let (client, mut events) = client.unwrap();
-    assert!(matches!(events.recv().await, Some(Event::Connected { session_id: 9, .. })));
+    assert!(matches!(next(&mut events).await, Some(Event::Connected { session_id: 9, .. })));
     assert!(client.is_read_only());
     drop(peer);
 
     let mut peer = MockServer::accept(&listener).await;
     assert_eq!(peer.handshake(6000).await, (0, 0));
-    assert_eq!(events.recv().await, Some(Event::Disconnected));
-    assert!(matches!(events.recv().await, Some(Event::Connected { .. })));
+    assert_eq!(next(&mut events).await, Some(Event::Disconnected));
+    assert!(matches!(next(&mut events).await, Some(Event::Connected { .. })));
     assert!(!client.is_read_only());
 }
 
@@ -224,11 +232,11 @@ async fn session_survives_two_unresponsive_servers_behind_one_name() {
 async fn client_dropped_between_attempts_does_not_reconnect() {
     let (listener, peer, client, mut events) = connected().await;
     drop(peer);
-    assert_eq!(events.recv().await, Some(Event::Disconnected));
+    assert_eq!(next(&mut events).await, Some(Event::Disconnected));
     drop(client);
     tokio::select! {
         biased;
         _ = listener.accept() => panic!("the dropped client reconnected"),
-        event = events.recv() => assert_eq!(event, None),
+        event = next(&mut events) => assert_eq!(event, None),
     }
 }

@@ -304,6 +304,7 @@ mod tests {
     /// Reads a response up to and including `end`.
     async fn read_response(stream: &mut TcpStream, end: &str) -> String {
         let mut response = String::new();
+        let _limit = testkit::wait::limit(end);
         while !response.ends_with(end) {
             response.push(stream.read_u8().await.unwrap().into());
         }

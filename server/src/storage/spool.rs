@@ -228,6 +228,7 @@ mod tests {
             let operations = disk.operations();
             tree.set_memory_pressure(pressure);
             if pressure == MemoryPressure::High {
+                let _limit = testkit::wait::limit("the spool to write to the disk");
                 while disk.operations() == operations {
                     sleep(CHECK_INTERVAL).await;
                 }

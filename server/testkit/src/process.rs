@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::raw_client::exchange;
-pub use crate::wait::TIMEOUT;
 use crate::wait::poll_for;
+pub use crate::wait::{InTime, TIMEOUT};
 
 /// The timeout of a four-letter word.
 pub const WORD_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,6 +1,10 @@
-//! Polls for a condition with a timeout. The timeout error includes the last failure.
+//! Waits that have a limit, and that say what they waited for.
 
+use std::io::{self, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::panic::Location;
+use std::process::{Command, Output};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,6 +13,9 @@ use anyhow::{Result, bail};
 /// The timeout for any wait on a server. It is far above the normal duration, to allow for a JVM on
 /// a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The timeout of [`limit`]. It ends other tests too, so only a wait that hangs may reach it.
+const HANG_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The interval for checks that run a command, such as kubectl.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,6 +59,45 @@ pub fn accept(listener: &TcpListener) -> Result<TcpStream> {
     // On macOS, a connection inherits the mode of its listener.
     stream.set_nonblocking(false).and(stream.set_read_timeout(Some(TIMEOUT)))?;
     Ok(stream)
+}
+
+/// Fails the whole process unless the result is dropped within ten minutes. It is for waits that
+/// cannot be polled, such as a read from a pipe, and also works while Tokio's clock is paused.
+#[must_use]
+#[track_caller]
+pub fn limit(what: &str) -> Sender<()> {
+    let (test, place) = (thread::current(), Location::caller());
+    let message = format!("{:?} timed out at {place} waiting for {what}", test.name());
+    let (guard, dropped) = channel();
+    thread::spawn(move || {
+        if dropped.recv_timeout(HANG_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+            // The test harness would capture `eprintln!`, and never show it.
+            let _ = writeln!(io::stderr(), "{message}");
+            std::process::exit(101);
+        }
+    });
+    guard
+}
+
+/// Runs `future` on a new single-threaded runtime, under a [`limit`].
+#[track_caller]
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let _limit = limit("an async block");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime starts").block_on(future)
+}
+
+/// Runs a command under a [`limit`].
+pub trait InTime {
+    /// Like [`Command::output`].
+    fn output_in_time(&mut self) -> io::Result<Output>;
+}
+
+impl InTime for Command {
+    fn output_in_time(&mut self) -> io::Result<Output> {
+        let _limit = limit(&format!("{self:?}"));
+        self.output()
+    }
 }
 
 fn poll<T>(

@@ -8,9 +8,9 @@ use client::{Acl, Client, CreateMode, Watch};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testkit::free_port;
-use testkit::process::{self, Process, TIMEOUT};
+use testkit::process::{self, InTime as _, Process, TIMEOUT};
 use testkit::raw_client::{RawClient, exchange};
-use testkit::wait::poll_for;
+use testkit::wait::{block_on, poll_for};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// A `zab-server --dev` with a `TMPDIR` of its own.
@@ -67,8 +67,7 @@ impl Development {
 
     fn with_client<T>(&self, index: usize, work: impl AsyncFnOnce(Client) -> T) -> T {
         let config = client::Config::new(&self.addresses()[index].to_string());
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async { work(Client::connect(config).await.unwrap().0).await })
+        block_on(async { work(Client::connect(config).await.unwrap().0).await })
     }
 
     fn create(&self, index: usize, path: &str) {
@@ -236,7 +235,7 @@ fn failed_start_says_why() {
 fn cleaner_keeps_a_directory_that_dev_did_not_create() {
     let own = tempfile::tempdir().unwrap();
     let mut cleaner = std::process::Command::new(env!("CARGO_BIN_EXE_zab-server"));
-    assert!(!cleaner.arg("--dev-clean").arg(own.path()).output().unwrap().status.success());
+    assert!(!cleaner.arg("--dev-clean").arg(own.path()).output_in_time().unwrap().status.success());
     assert!(own.path().is_dir());
 }
 

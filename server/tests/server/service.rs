@@ -10,7 +10,7 @@ use std::process::Command;
 
 use rustix::process::{Signal, geteuid};
 use tempfile::TempDir;
-use testkit::process::{self, Process, TIMEOUT};
+use testkit::process::{self, InTime as _, Process, TIMEOUT};
 use testkit::raw_client::RawClient;
 
 use crate::server::write_zoo_cfg;
@@ -109,7 +109,7 @@ fn locked_directory_restarts_the_unit_and_keeps_its_code_elsewhere() {
     let mut script = Command::new(SERVER);
     script.arg("zoo.cfg").current_dir(service.home.path()).env_clear();
     // A script that systemd runs passes the variable on, although it redirects the stream.
-    let output = script.env("JOURNAL_STREAM", "1:2").output().unwrap();
+    let output = script.env("JOURNAL_STREAM", "1:2").output_in_time().unwrap();
     assert_eq!(output.status.code(), Some(3));
     assert!(output.stderr[0].is_ascii_digit(), "{output:?}");
 }

@@ -10,6 +10,7 @@ use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
 use serde_json::Value;
 use testkit::pki::Authority;
+use testkit::wait::InTime as _;
 
 use super::fixture::{get, get_as, standalone};
 
@@ -57,7 +58,8 @@ impl Files {
         ]);
         command.args(["-H", &format!("Authorization: {authorization}")]);
         command.args(client.iter().flat_map(|name| ["--cert".to_owned(), self.path(name)]));
-        let response = String::from_utf8_lossy(&command.output().unwrap().stdout).into_owned();
+        let response =
+            String::from_utf8_lossy(&command.output_in_time().unwrap().stdout).into_owned();
         (response.get(9..12).and_then(|code| code.parse().ok()).unwrap_or(0), response)
     }
 

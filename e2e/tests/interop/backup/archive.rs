@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Result, ensure};
-use e2e::local::process::{self, Process};
+use e2e::local::process::{self, InTime as _, Process};
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
 use testkit::s3::{BUCKET, S3Server};
@@ -43,14 +43,14 @@ impl Archive {
     pub(super) fn wait_for(&self, point: &str, scratch: &Path) -> Result<()> {
         poll_for(TIMEOUT, &format!("{point} to be archived"), || {
             let mut command = self.restore_command(point, scratch);
-            expect_code(&command.arg("--dry-run").output()?, 0).map(Some)
+            expect_code(&command.arg("--dry-run").output_in_time()?, 0).map(Some)
         })
         .map(|_| ())
     }
 
     /// Restores into the data directory of the server in `directory`. Returns the output.
     pub(super) fn restore(&self, point: &str, directory: &Path, code: i32) -> Result<String> {
-        expect_code(&self.restore_command(point, directory).output()?, code)
+        expect_code(&self.restore_command(point, directory).output_in_time()?, code)
     }
 
     fn restore_command(&self, point: &str, directory: &Path) -> Command {

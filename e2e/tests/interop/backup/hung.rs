@@ -10,6 +10,7 @@ use e2e::local::server::Kind::Zab;
 use e2e::local::server::TIMEOUT;
 use e2e::wait::poll_for;
 use futures::future::try_join_all;
+use testkit::wait::InTime as _;
 
 use super::archive::{Archive, SUPERUSER, expect_code};
 
@@ -33,7 +34,7 @@ fn hang_each_server() -> Result<()> {
     let leader = ensemble.wait_until_healthy(&[1, 2, 3], TIMEOUT)?;
     let servers = ensemble.addresses(&[1, 2, 3]);
     let archiver = archive.start_archiver(&servers, ensemble.directory())?;
-    let list = || expect_code(&archive.command(&["backup", "list", "--json"]).output()?, 0);
+    let list = || expect_code(&archive.command(&["backup", "list", "--json"]).output_in_time()?, 0);
     let archived = || -> Result<i64> {
         let listing: serde_json::Value = serde_json::from_str(&list()?)?;
         let zxid = listing["ranges"][0]["toZxid"].as_str().unwrap_or_default();
@@ -77,11 +78,11 @@ fn hang_each_server() -> Result<()> {
         let mut create = archive.command(&["backup", "create"]);
         create.args(["--server", &servers, "--user", "super", "--digest"]);
         let started = Instant::now();
-        expect_code(&create.env("ZABCLI_PASSWORD", "test").output()?, 0)?;
+        expect_code(&create.env("ZABCLI_PASSWORD", "test").output_in_time()?, 0)?;
         ensure!(started.elapsed() < RESUME_TIMEOUT, "a backup took {:?}", started.elapsed());
         ensemble.running(hung)?.resume()?;
         ensemble.wait_until_healthy(&[1, 2, 3], TIMEOUT)?;
     }
     ensure!(list()?.contains(r#""gaps":[]"#), "{}", archiver.log());
-    expect_code(&archive.command(&["backup", "verify"]).output()?, 0).map(drop)
+    expect_code(&archive.command(&["backup", "verify"]).output_in_time()?, 0).map(drop)
 }

@@ -11,6 +11,7 @@ use e2e::scratch::{Scratch, free_port};
 use e2e::wait::poll_for;
 use testkit::raw_client::{RawClient, SessionState};
 use testkit::s3::BUCKET;
+use testkit::wait::InTime as _;
 
 use super::archive::{Archive, SUPERUSER, expect_code};
 
@@ -122,14 +123,14 @@ impl History {
 }
 
 fn damage_a_segment(archive: &Archive) -> Result<()> {
-    expect_code(&archive.command(&["backup", "verify"]).output()?, 0)?;
+    expect_code(&archive.command(&["backup", "verify"]).output_in_time()?, 0)?;
     let keys = archive.s3.keys().map_err(anyhow::Error::msg)?;
     let key = keys.iter().filter(|key| key.contains("/log.")).max().context("no segment")?;
     archive
         .s3
         .request("PUT", &format!("{BUCKET}/{key}"), Some(b"x"))
         .map_err(anyhow::Error::msg)?;
-    let report = expect_code(&archive.command(&["backup", "verify"]).output()?, 8)?;
+    let report = expect_code(&archive.command(&["backup", "verify"]).output_in_time()?, 8)?;
     ensure!(report.contains(key), "{report}");
     let error = archive.restore("latest", Scratch::new("damaged")?.path(), 10)?;
     ensure!(error.contains(key) && error.contains("Restorable without it"), "{error}");

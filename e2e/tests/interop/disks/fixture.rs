@@ -10,7 +10,7 @@ use client::{Acl, CreateMode, Watch};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use store::offline::{self, Directories};
-use testkit::process::{self, TIMEOUT};
+use testkit::process::{self, InTime as _, TIMEOUT};
 use testkit::wait::poll_for;
 
 pub(super) const ALL: [u8; 3] = [1, 2, 3];
@@ -130,7 +130,10 @@ pub(super) fn start_until(ensemble: &mut Ensemble, id: u8, words: &str) -> Resul
 /// Runs `zab` in the directory of a server's `zoo.cfg`.
 pub(super) fn zab(ensemble: &Ensemble, id: u8, arguments: &str) -> Result<Output> {
     let mut command = process::command(e2e::zab_binary());
-    Ok(command.args(arguments.split(' ')).current_dir(ensemble.directory_of(id)).output()?)
+    Ok(command
+        .args(arguments.split(' '))
+        .current_dir(ensemble.directory_of(id))
+        .output_in_time()?)
 }
 
 /// Runs the first `zab` command after the words `after` in `message`, and confirms it.

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::binary;
-use testkit::process;
+use testkit::process::{self, InTime as _};
 
 use self::Loss::{Both, DataVolume, LogVolume, Logs, Snapshots};
 use super::fixture::{
@@ -58,7 +58,7 @@ fn ensemble(servers: usize, has_log_dir: bool, lines: &str) -> Result<Ensemble> 
 fn check(ensemble: &Ensemble, id: u8, variable: Option<&str>) -> Result<Output> {
     let mut command = process::command(binary()?);
     command.arg("--check").arg(ensemble.directory_of(id).join("zoo.cfg")).env_remove("ZAB_SERVER");
-    Ok(command.envs(variable.and_then(|it| it.split_once('='))).output()?)
+    Ok(command.envs(variable.and_then(|it| it.split_once('='))).output_in_time()?)
 }
 
 /// Starts a server that must refuse, as `--check` does. Returns its message.

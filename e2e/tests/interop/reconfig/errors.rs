@@ -159,6 +159,7 @@ fn mismatch(
         lines.iter().fold(members.to_owned(), |text, (name, line)| text.replace(name, line))
     });
     let change = Change { members: members.as_deref(), ..case.change };
+    let _limit = e2e::wait::limit(case.name);
     let response = loop {
         match clients.wait(change.send(client)).map_err(anyhow::Error::downcast::<Error>) {
             Ok(_) => break None,

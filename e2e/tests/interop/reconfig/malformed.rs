@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use e2e::local::ensemble::Port;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
-use e2e::wait::poll_for;
+use e2e::wait::{accept, poll_for};
 use jute::election::{Hello, Notification, ServerState};
 use jute::quorum::{PROTOCOL_VERSION, PacketType, QuorumPacket, take_packet};
 use jute::{Decode as _, Encode as _};
@@ -41,7 +41,6 @@ fn lead_with_garbage(fixture: &mut Fixture) -> Result<()> {
     fixture.servers.set(&[1], "syncLimit", "120");
     fixture.servers.start_among(1, THREE)?;
     let mut link = win_election(fixture)?;
-    link.set_read_timeout(Some(TIMEOUT))?;
     let mut received = BytesMut::new();
     expect(&mut link, &mut received, PacketType::FollowerInfo)?;
     let protocol = PROTOCOL_VERSION.to_be_bytes();
@@ -65,7 +64,6 @@ fn lead_with_garbage(fixture: &mut Fixture) -> Result<()> {
 fn win_election(fixture: &Fixture) -> Result<TcpStream> {
     let address = |id, port| (Ipv4Addr::LOCALHOST, fixture.servers.port(id, port));
     let listener = TcpListener::bind(address(3, Port::Quorum))?;
-    listener.set_nonblocking(true)?;
     let mut peer = poll_for(TIMEOUT, "the election port to open", || {
         RawClient::dial(address(1, Port::Election).into(), TIMEOUT).map(Some)
     })?;
@@ -82,7 +80,7 @@ fn win_election(fixture: &Fixture) -> Result<TcpStream> {
         config: Some(GARBAGE),
     };
     peer.send_frames(&[vote.to_bytes()]);
-    poll_for(TIMEOUT, "server 1 to follow", || Ok(Some(listener.accept()?.0)))
+    accept(&listener)
 }
 
 fn expect(link: &mut TcpStream, received: &mut BytesMut, expected: PacketType) -> Result<()> {

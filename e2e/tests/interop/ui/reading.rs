@@ -9,6 +9,7 @@ use e2e::scratch::Scratch;
 use e2e::wait::poll_for;
 use jute::multi::MultiOp;
 use jute::request::{CreateRequest, GivenAcl};
+use testkit::wait::InTime as _;
 
 use super::page::{LOGIN, Page, SUPERUSER, WINDOW, gzip, row, zab};
 use crate::browser::TIMEOUT;
@@ -138,7 +139,7 @@ fn check_subtree(page: &mut Page, server: &str) -> Result<()> {
 
     browser.save_downloads_in(page.scratch.path())?;
     browser.click("#actions button", "Export")?;
-    let expected = zab(server).args(["export", "/clickhouse"]).output()?.stdout;
+    let expected = zab(server).args(["export", "/clickhouse"]).output_in_time()?.stdout;
     let file = page.scratch.path().join("clickhouse.jsonl");
     poll_for(TIMEOUT, "the export", || Ok((std::fs::read(&file)? == expected).then_some(())))?;
 

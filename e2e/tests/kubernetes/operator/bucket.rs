@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use e2e::commands::Kubectl;
 use serde_json::{Value, json};
 use testkit::s3::{ACCESS_KEY_ID, BUCKET, S3Server, SECRET_ACCESS_KEY};
+use testkit::wait::InTime as _;
 
 use crate::examples::example_spec;
 use crate::plugin::Plugin;
@@ -76,7 +77,7 @@ impl Bucket {
     }
 
     fn run_command(&self, command: &mut Command) -> Result<String> {
-        let output = command.envs(self.server.environment()).output()?;
+        let output = command.envs(self.server.environment()).output_in_time()?;
         let [stdout, stderr] = [output.stdout, output.stderr].map(String::from_utf8);
         let (stdout, stderr, status) = (stdout?, stderr?, output.status);
         ensure!(status.success(), "{:?}: {status}: {stdout}{stderr}", command.get_args());

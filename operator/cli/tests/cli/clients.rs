@@ -17,6 +17,7 @@ use jute::multi::MultiOp;
 use jute::request::{AuthPacket, CreateRequest, DeleteRequest, GivenAcl, SetDataRequest};
 use serde_json::{Value, json};
 use testkit::raw_client::{RawClient, SessionState};
+use testkit::wait::block_on;
 use testkit::wait::poll_for;
 
 use crate::server::{Server, runtime};
@@ -68,7 +69,7 @@ impl Application {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let is_running = move || !stopped.load(Ordering::Relaxed);
-        Self(stop, Some(thread::spawn(move || runtime().block_on(run(&is_running)))))
+        Self(stop, Some(thread::spawn(move || block_on(run(&is_running)))))
     }
 }
 
@@ -222,7 +223,7 @@ fn top_says_which_servers_it_cannot_find() {
 #[test]
 fn history_keeps_the_order_within_a_multi() {
     let server = Server::start(OPEN);
-    runtime().block_on(async {
+    block_on(async {
         let client = connect(&server.address, "app").await;
         create(&client, "/a", CreateMode::Persistent).await;
         let again = create_op("/a", CreateMode::Persistent);
@@ -273,7 +274,7 @@ fn top_names_the_client_that_leaks_child_watches() {
 fn history_names_the_client_that_deleted_after_it_has_gone_and_its_server_has_restarted() {
     let (mut servers, others) = ensemble();
     servers[0].shell("create /app/items/a\nset /app/items/a 1\n").success();
-    runtime().block_on(async {
+    block_on(async {
         let client = connect(&servers[2].address, "culprit").await;
         client.delete("/app/items/a", 7).await.unwrap_err();
         client.delete("/app/items/a", -1).await.unwrap();
@@ -320,7 +321,7 @@ fn log_and_history_name_the_client_whose_session_expired() {
 #[test]
 fn large_value_and_large_response_are_logged_with_their_path() {
     let server = Server::start("");
-    runtime().block_on(async {
+    block_on(async {
         let client = connect(&server.address, "culprit").await;
         client
             .create("/big", &vec![0; 800 << 10], &[Acl::OPEN], CreateMode::Persistent)

@@ -47,6 +47,7 @@ pub(crate) fn run(command: &mut Command, input: &[u8]) -> Outcome {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
     let mut stdin = child.stdin.take().expect("standard input is a pipe");
+    let _limit = testkit::wait::limit(&format!("{command:?}"));
     let output = std::thread::scope(|scope| {
         // A command may end without reading its input.
         scope.spawn(move || stdin.write_all(input));

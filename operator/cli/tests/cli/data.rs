@@ -152,6 +152,7 @@ fn walk_survives_vanishing_znodes_a_restart_and_a_closed_pipe() {
     // The listing is far larger than a pipe's buffer, so the command blocks while it is not read.
     let paths = fill(&server, 600, 1000);
     assert_eq!(server.run(&["ls", "-R", "/big"]).success(), paths.join("\n") + "\n");
+    let _limit = testkit::wait::limit("the listings to start and to end");
     let started = || {
         let mut child = spawn(&server, &["ls", "-R", "/big"]);
         let output = child.stdout.as_mut().expect("it is a pipe");
@@ -207,6 +208,7 @@ fn watch_continues_after_a_reconnect() {
     server.run(&["create", "/base/a/b"]).success();
     terminal.expect("NodeCreated /a/b").finish(0);
 
+    let _limit = testkit::wait::limit("the watch to be set and to fire");
     let mut child = spawn(&server, &["watch", "/base/a/b", "--count", "1", "--json"]);
     let mut notes = BufReader::new(child.stderr.take().expect("it is a pipe"));
     notes.read_line(&mut String::new()).expect("the watch is set");

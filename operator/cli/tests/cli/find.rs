@@ -83,6 +83,7 @@ fn paths_are_printed_at_once_and_vanished_znodes_are_skipped() {
     let mut command = server.command(&["find", "/a", "--name=0*"]);
     let mut find = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let (mut output, mut text) = (BufReader::new(find.stdout.take().unwrap()), String::new());
+    let _limit = testkit::wait::limit("the output of zab find");
     output.read_line(&mut text).unwrap();
     server.run(&["delete", "-r", "--yes", "/a"]).success();
     output.read_to_string(&mut text).unwrap();

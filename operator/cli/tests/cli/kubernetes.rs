@@ -85,7 +85,7 @@ fn kubeconfig_may_have_a_socks_proxy_and_an_oidc_provider() {
     let field = format!("proxy-url: \"socks5://{}\", server:", proxy.local_addr().unwrap());
     let greeting = std::thread::spawn(move || {
         let mut version = [0];
-        proxy.accept().unwrap().0.read_exact(&mut version).map(|()| version).unwrap()
+        testkit::wait::accept(&proxy).unwrap().read_exact(&mut version).map(|()| version).unwrap()
     });
     let content = kubeconfig(&closing_server());
     with_kubeconfig(&content.replace("server:", &field), &["status"]).failure(6);

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 use testkit::process::{self, Process};
+use testkit::wait::block_on;
 use zab_server::config::Config;
 
 use crate::command::{Outcome, run, zab};
@@ -96,7 +97,7 @@ impl Server {
         process.wait_until_serving(address).expect("the server serves");
         let config =
             client::Config { connect_timeout_ms: 120_000, ..client::Config::new(&self.address) };
-        runtime().block_on(async {
+        block_on(async {
             let (client, _) = client::Client::connect(config).await.expect("the server starts");
             // A server that requires authentication refuses even this request.
             let _ = client.close().await;

@@ -154,6 +154,7 @@ async fn wait_until_socket_is_full(shard: &Shard) {
 }
 
 async fn in_local_set(test: impl Future<Output = ()>) {
+    let _limit = testkit::wait::limit("the connection to reach the state that the test expects");
     LocalSet::new().run_until(test).await;
 }
 

@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use jute::data::Acl;
 use jute::request::ReadRequest;
 use jute::{ErrorCode, OpCode};
+use testkit::wait::InTime as _;
 
 use super::session::{Session, all_for};
 use crate::server::{SUPERUSER, Server, command, dial, exchange};
@@ -17,7 +18,7 @@ const ENABLED: &str = "admin.snapshot.enabled=true\nadmin.restore.enabled=true";
 fn oversized_command_gets_an_ordinary_error_cve_2016_5017() {
     let (directory, long) = (tempfile::tempdir().unwrap(), "A".repeat(100_000));
     for argument in [format!("cmd:{long}"), format!("--{long}")] {
-        let output = command(directory.path()).arg(argument).output().unwrap();
+        let output = command(directory.path()).arg(argument).output_in_time().unwrap();
         // A signal has no exit code, and a panic has the code 101.
         assert!(output.status.code().is_some_and(|code| code != 0 && code != 101));
         assert!(!output.stderr.is_empty());

@@ -64,6 +64,7 @@ async fn write_in_a_session(server: &Server) {
 /// Applies transactions until a heartbeat covers the present.
 async fn catch_up(stream: &mut Transactions, (tree, position): &mut (DataTree, Position)) {
     let now_ms = wall_ms();
+    let _limit = testkit::wait::limit("a current heartbeat");
     loop {
         match stream.next().await.unwrap() {
             Event::Heartbeat { time_ms } if time_ms > now_ms => return,
@@ -162,6 +163,7 @@ async fn streams_are_limited_and_end_when_the_server_stops() {
     );
     server.process.terminate().unwrap();
     for mut stream in streams {
+        let _limit = testkit::wait::limit("the stream to end");
         while stream.next().await.is_ok() {}
         assert!(matches!(stream.next().await, Err(Error::Unavailable(_))));
     }
@@ -203,6 +205,7 @@ async fn cut_off_follower_sends_no_heartbeat_and_the_stream_continues_in_the_nex
     servers[2].process.pause().unwrap();
     let paused_ms = wall_ms();
     let heartbeats_end = async |stream: &mut Transactions| {
+        let _limit = testkit::wait::limit("the heartbeats to end");
         while let Ok(event) = stream.next().await {
             assert!(matches!(event, Event::Heartbeat { time_ms } if time_ms <= paused_ms));
         }

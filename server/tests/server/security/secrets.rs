@@ -7,6 +7,7 @@ use jute::ErrorCode;
 use tempfile::TempDir;
 use testkit::free_port;
 use testkit::pki::Authority;
+use testkit::wait::InTime as _;
 use tree::acl::digest_id;
 
 use super::session::{Session, all_for};
@@ -181,7 +182,7 @@ fn file_keys_show_a_mistyped_path_but_no_secret() {
         fs::write(directory.path().join("zoo.cfg"), zoo_cfg).unwrap();
         let mut command = command(directory.path());
         command.env("JVMFLAGS", format!("-Dcarol.login=a -Dgiven={value}"));
-        let output = command.args(["--check", "zoo.cfg"]).output().unwrap();
+        let output = command.args(["--check", "zoo.cfg"]).output_in_time().unwrap();
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     for lines in [

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
-use testkit::process;
+use testkit::process::{self, InTime as _};
 
 use super::harness::{NO_DEFAULT_PORTS, Server, standalone, three_members};
 
@@ -33,8 +33,11 @@ fn expect(home: &TempDir, lines: &str, code: i32, text: &str) -> String {
         Vec::from_iter(entries.map(|it| (it.path(), fs::read(it.path()).unwrap())))
     };
     let before = files();
-    let check =
-        process::command(SERVER).args(["--check", "zoo.cfg"]).current_dir(home).output().unwrap();
+    let check = process::command(SERVER)
+        .args(["--check", "zoo.cfg"])
+        .current_dir(home)
+        .output_in_time()
+        .unwrap();
     assert_eq!(check.status.code(), Some(code), "{check:?}");
     assert!(String::from_utf8_lossy(&check.stderr).contains(text), "{check:?}");
     assert!(files() == before);

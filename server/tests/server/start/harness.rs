@@ -13,6 +13,7 @@ use testkit::namespace::is_in_namespace;
 pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
 use testkit::process::{self, Process};
 use testkit::raw_client;
+pub(crate) use testkit::wait::block_on;
 use testkit::wait::poll_for;
 
 /// Turns off the ports 7000 and 8080, which another test or program may have. Later lines of a
@@ -132,10 +133,6 @@ pub(crate) fn exchange(address: &str, words: &str) -> Option<String> {
 
 pub(crate) fn http_get(address: &str, path: &str) -> Option<String> {
     exchange(address, &format!("GET {path} HTTP/1.1\r\nHost: zab\r\nConnection: close\r\n\r\n"))
-}
-
-pub(crate) fn block_on(test: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
 }
 
 /// Returns the configuration of three servers on one host.

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::thread::sleep;
 use std::time::Duration;
 
 use client::{Acl, Client, Config, CreateMode, Id, Watch, permission};
@@ -201,7 +200,7 @@ fn stopping_server_closes_new_connections_at_once() {
             );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        // The session continues on another server.
+        let _limit = testkit::wait::limit("the session to continue on another server");
         while client.set_data("/a", b"2", -1).await.is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -223,9 +222,8 @@ fn server_on_a_volume_of_another_ensemble_is_refused() {
     other.wait_until_serving(&client_address(4));
     let theirs = wait_for_ensemble_id(4);
     // The id is saved asynchronously.
-    while !home.path().join("other/version-2/zab-ensemble").exists() {
-        sleep(Duration::from_millis(10));
-    }
+    let file = home.path().join("other/version-2/zab-ensemble");
+    wait_for("the file with the ensemble id", || file.exists().then_some(()));
     other.process.kill().unwrap();
 
     let lines = three_members_with_http;

@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use testkit::wait::InTime as _;
 
 use super::harness::{
     NO_DEFAULT_PORTS, Server, WAIT_TIMEOUT, block_on, client_address, client_of,
@@ -163,7 +164,7 @@ fn record_status() {
 }
 
 fn output(binary: &Path, flag: &str) -> String {
-    String::from_utf8(Command::new(binary).arg(flag).output().unwrap().stdout).unwrap()
+    String::from_utf8(Command::new(binary).arg(flag).output_in_time().unwrap().stdout).unwrap()
 }
 
 fn flags(binary: &Path) -> BTreeSet<String> {
@@ -201,7 +202,7 @@ fn accepts(binary: &Path, kind: &str, setting: &str) -> bool {
         _ => drop(command.env(name, value)),
     }
     write(&home.path().join("zoo.cfg"), lines.join("\n"));
-    let output = command.output().unwrap();
+    let output = command.output_in_time().unwrap();
     let log = String::from_utf8_lossy(&output.stderr);
     // Earlier releases say "not known here" for an unknown key.
     let ignored = [

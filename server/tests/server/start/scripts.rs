@@ -9,7 +9,7 @@ use std::process::Command;
 use jute::OpCode;
 use jute::request::PathRequest;
 use tempfile::TempDir;
-use testkit::process::{self, Process};
+use testkit::process::{self, InTime as _, Process};
 use testkit::raw_client::RawClient;
 
 use super::harness::{
@@ -60,7 +60,8 @@ impl Installation {
     /// Returns whether the command succeeded, and its output.
     pub(super) fn run(&self, command: &str) -> (bool, String) {
         let mut bash = clean_command("bash");
-        let output = bash.arg(self.0.path().join("bin/zkServer.sh")).arg(command).output().unwrap();
+        let output =
+            bash.arg(self.0.path().join("bin/zkServer.sh")).arg(command).output_in_time().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.success(), text)
     }
@@ -112,7 +113,10 @@ fn missing_data_directory_gets_the_code_that_stops_the_systemd_unit() {
     for (socket, code) in [("", 1), ("/run/notify", 2)] {
         let mut bash = clean_command("bash");
         bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("start-foreground");
-        assert_eq!(bash.env("NOTIFY_SOCKET", socket).output().unwrap().status.code(), Some(code));
+        assert_eq!(
+            bash.env("NOTIFY_SOCKET", socket).output_in_time().unwrap().status.code(),
+            Some(code)
+        );
     }
 }
 
@@ -219,7 +223,8 @@ fn shell_options_of_a_sourced_file_do_not_end_the_script() {
     installation.expect("start", true, "STARTED");
     installation.expect("stop", true, "STOPPED");
     let mut bash = clean_command("bash");
-    let status = bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("status").output();
+    let status =
+        bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("status").output_in_time();
     assert_eq!(status.unwrap().stdout, b"Error contacting service. It is probably not running.\n");
     installation.write("conf/zookeeper-env.sh", "set -e\nfalse");
     installation.expect("start", false, "zookeeper-env.sh: exit code");
@@ -289,7 +294,7 @@ fn cleanup_accepts_the_arguments_of_cron_jobs() {
     let run = |arguments: &str| {
         let mut bash = clean_command("bash");
         bash.arg(format!("{SCRIPTS}/zkCleanup.sh")).args(arguments.split_whitespace());
-        bash.output().unwrap().status.success()
+        bash.output_in_time().unwrap().status.success()
     };
     for arguments in ["-n 3", "/ -n 10", "/ / -n 5", "--config / -n 5", "5", "/ 20"] {
         assert!(run(arguments), "{arguments}");
@@ -380,7 +385,8 @@ fn scripts_run_with_sh() {
     let server = installation.0.path().join("bin/zkServer.sh").display().to_string();
     for shell in [&["sh"][..], &["bash", "--posix"]] {
         for words in [[&server, "version"], [&format!("{SCRIPTS}/zkCleanup.sh"), "3"]] {
-            let output = clean_command(shell[0]).args(&shell[1..]).args(words).output().unwrap();
+            let output =
+                clean_command(shell[0]).args(&shell[1..]).args(words).output_in_time().unwrap();
             assert!(output.status.success(), "{shell:?}: {output:?}");
         }
     }

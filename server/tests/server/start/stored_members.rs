@@ -6,7 +6,7 @@ use std::process::Output;
 use std::sync::Arc;
 
 use store::{Options, OsDisk, SavedMembers, Store};
-use testkit::process;
+use testkit::process::{self, InTime as _};
 use zab::{Epoch, Epochs};
 
 use self::Form::{OtherIds, OwnWildcard, Plain};
@@ -117,7 +117,7 @@ fn check(home: &Path, variables: &[(&str, &str)]) -> Output {
     let members = || fs::read(home.join("version-2/zab-members")).unwrap();
     let (before, mut command) = (members(), process::command(SERVER));
     command.arg("--check").arg(home.join("zoo.cfg")).envs(variables.iter().copied());
-    let output = command.output().unwrap();
+    let output = command.output_in_time().unwrap();
     assert_eq!(members(), before);
     output
 }
@@ -152,7 +152,7 @@ pub(super) fn run(case: Case, then: impl FnOnce()) {
         if let (Some(command), None) = (remedy, variable) {
             let [first, own] = [&homes[0], home].map(|it| it.path().to_str().unwrap());
             let command = command.replace(first, own);
-            let output = process::command(SERVER).args(command.split(' ').skip(1)).output();
+            let output = process::command(SERVER).args(command.split(' ').skip(1)).output_in_time();
             assert!(output.as_ref().unwrap().status.success(), "{output:?}");
         }
         assert!(check(home.path(), variable.as_slice()).status.success());

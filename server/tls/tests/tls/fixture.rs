@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use testkit::pki::{Authority, Identity};
+use testkit::wait::block_on;
 use tls::rustls::{ClientConfig, ServerConfig};
 use tls::{Context, Password, Settings, Store};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -39,10 +40,6 @@ pub(crate) fn issued(settings: &Settings, own: Option<&Identity>, trusted: &Auth
     let own = own.map(Identity::pem);
     Context::from_pem(settings, own.as_deref().map(str::as_bytes), trusted.pem().as_bytes())
         .unwrap()
-}
-
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
 /// What each side saw: the other's subject if it presented one, or the error.

@@ -1,12 +1,13 @@
 //! Client authentication, protocols, cipher suites, and ports that serve plaintext too.
 
 use testkit::pki::Authority;
+use testkit::wait::block_on;
 use tls::Transport::{Plain, Tls};
 use tls::{ClientAuth, Context, Settings};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixture::{PROTOCOLS, assert_error, block_on, connect, handshake, issued, settings};
+use crate::fixture::{PROTOCOLS, assert_error, connect, handshake, issued, settings};
 
 fn with(protocols: &str, suites: &str) -> Result<Context, tls::Error> {
     let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();

@@ -3,9 +3,10 @@
 use client::{Acl, CreateMode, Error, Watch};
 use jute::ErrorCode;
 use jute::event::AddWatchMode;
+use testkit::wait::block_on;
 
 use super::{OPEN, as_superuser, connect, create, with_superuser};
-use crate::server::{Server, runtime};
+use crate::server::Server;
 
 const PRIVATE: &str = "addauth digest owner:password
 create /open
@@ -47,7 +48,7 @@ fn caller_sees_only_the_paths_that_it_may_list() {
 
     let address = server.address.parse().unwrap();
     let request = format!("GET {} HTTP/1.1\r\n\r\n", api::top::TOP_PATH);
-    runtime().block_on(async {
+    block_on(async {
         let owner = connect(&server.address, "owner").await;
         create(&owner, "/team/heron/lock", CreateMode::Ephemeral).await;
         owner.exists("/gone/heron", Watch::No).await.unwrap();
@@ -62,7 +63,7 @@ fn caller_sees_only_the_paths_that_it_may_list() {
 fn other_user_learns_only_that_a_path_exists_and_aggregate_counts() {
     let server = Server::start("");
     server.shell(PRIVATE).success();
-    runtime().block_on(async {
+    block_on(async {
         let config = client::Config::new(&server.address);
         let (other, mut events) = client::Client::connect(config).await.unwrap();
         other.add_auth("digest", b"other:password").await.unwrap();

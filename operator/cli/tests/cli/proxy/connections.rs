@@ -41,9 +41,8 @@ fn silent_server_delays_only_one_client() {
     let (server, silent) = (Server::start(""), TcpListener::bind("127.0.0.1:0").unwrap());
     let servers = format!("{},{}", silent.local_addr().unwrap(), server.address);
     let proxy = Proxy::start(&["--server", &servers]);
-    let _check_at_the_start = silent.accept().unwrap();
+    let _check_at_the_start = testkit::wait::accept(&silent).unwrap();
     (0..6).for_each(|_| RawClient::connect(proxy.address, 4_000).unwrap().close().unwrap());
-    silent.set_nonblocking(true).unwrap();
     assert_eq!(silent.incoming().map_while(Result::ok).count(), 1);
 }
 

@@ -12,10 +12,11 @@ use jute::OpCode;
 use jute::request::{CreateRequest, DeleteRequest, GivenAcl, SetDataRequest};
 use testkit::process::TIMEOUT;
 use testkit::raw_client::{RawClient, exchange};
+use testkit::wait::block_on;
 
 use super::fixture::{Proxy, SESSION_TIMEOUT_MS, shed, superuser};
 use crate::command::run;
-use crate::server::{Server, runtime};
+use crate::server::Server;
 
 /// The proxy spreads its clients, so each server starts with one writer and one watcher.
 const WRITERS: usize = 3;
@@ -135,7 +136,7 @@ fn unnoticed(settings: &str, disturb: impl FnOnce(&mut [Server; 3], &Proxy)) {
     let shared = Arc::new((Proxy::before(&servers), AtomicBool::new(false)));
     let ((started, has_started), own) = (std::sync::mpsc::channel(), shared.clone());
     let running = thread::spawn(move || {
-        runtime().block_on(application(&own.0, || started.send(()).unwrap(), &own.1));
+        block_on(application(&own.0, || started.send(()).unwrap(), &own.1));
     });
     has_started.recv().unwrap();
     disturb(&mut servers, &shared.0);

@@ -95,6 +95,7 @@ fn restore_while_the_archiver_resumes(source: &mut Archiving, path: &str) {
     let restore = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut restore = restore.expect("the binary starts");
     let mut notes = BufReader::new(restore.stderr.take().expect("it is a pipe")).lines();
+    let _limit = testkit::wait::limit("the restore to wait for the archiver and to end");
     let has_waited = notes.any(|line| line.is_ok_and(|it| it.contains("Waiting for the archiver")));
     source.resume_archiver();
     assert!(restore.wait().expect("it ends").success() && has_waited);
