@@ -166,9 +166,8 @@ mod azure {
 }
 
 mod s3 {
-    use std::io::{Read as _, Write as _};
-    use std::net::{Shutdown, TcpListener, TcpStream};
-
+    use testkit::background::Background;
+    use testkit::forwarder::{Forwarder, Handling};
     use testkit::s3::{ACCESS_KEY_ID, S3Server, SECRET_ACCESS_KEY};
 
     use super::*;
@@ -196,7 +195,9 @@ mod s3 {
         archiver.terminate();
         assert_eq!(store.restored(&["--to", "latest"]), ["/archived"]);
 
-        store.environment[0].1 = gateway_without_deletes(&bucket);
+        let background = Background::new().unwrap();
+        let gateway = Forwarder::to(bucket.address()).start_with(&background, |_| refuse_deletes());
+        store.environment[0].1 = format!("http://{}", gateway.unwrap());
         let archiver = store.archiver(&server, &[FAST, "--keep-last=1"]);
         store.backup(&server);
         archiver.wait_for("a refusal", |it| text(it, "message").contains("cannot delete"));
@@ -206,28 +207,14 @@ mod s3 {
         assert_eq!(store.restored(&["--to", "latest"]), ["/archived", "/refused"]);
     }
 
-    /// Forwards requests to `server`, but refuses to delete. Returns the endpoint.
-    fn gateway_without_deletes(server: &S3Server) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let (endpoint, server) = (listener.local_addr().expect("it is bound"), server.address());
-        let forward = move |mut client: TcpStream| {
-            let (mut server, mut buffer) = (TcpStream::connect(server)?, [0; 4096]);
-            let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
-            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
-            while let bytes @ 1.. = client.read(&mut buffer)? {
-                match buffer.starts_with(b"DELETE ") {
-                    true => write!(client, "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")?,
-                    false => server.write_all(&buffer[..bytes])?,
-                }
+    /// Spoils the signature of each DELETE, so that the server responds with 403.
+    fn refuse_deletes() -> Handling {
+        Handling::FilterOutbound(Box::new(|bytes| {
+            if bytes.starts_with(b"DELETE ") {
+                *bytes = String::from_utf8_lossy(bytes).replace("Signature=", "Signature=0").into();
             }
-            server.shutdown(Shutdown::Both)
-        };
-        std::thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                std::thread::spawn(move || forward(client));
-            }
-        });
-        format!("http://{endpoint}")
+            true
+        }))
     }
 }
 
