@@ -26,6 +26,9 @@ const BY_AGE: &str = "find .. -ignore_readdir_race -type f -exec touch -c -d '8 
                       find .. -ignore_readdir_race -type f -mtime +7 -delete";
 const ZK_CLEANUP: &str = "set -f; $CLEANUP .. .. -n 3";
 
+/// The harness has log files of 1 MiB. These tests need the size that users have.
+const DEFAULT_FILES: &str = "preAllocSize=65536\n";
+
 /// The writes that go to one znode. Each batch has its own, so that a gap in the log shows.
 const BATCH: usize = 250;
 
@@ -89,7 +92,7 @@ fn ensure_archived(ensemble: &Ensemble, store: &Path) -> Result<()> {
 #[test]
 fn scripts_on_all_servers_at_once_lose_no_write() -> Result<()> {
     let (clients, mut written) = (Clients::new()?, 0);
-    let mut ensemble = Ensemble::new("cleanup", &[Zab; 3])?;
+    let mut ensemble = Ensemble::with_lines("cleanup", &[Zab; 3], DEFAULT_FILES)?;
     ensemble.serve(&ALL)?;
     write(&clients, &ensemble.address(1), 45_000, 5000, &mut written)?;
     ensemble.wait_until_in_sync(&ALL)?;
@@ -112,6 +115,28 @@ fn scripts_on_all_servers_at_once_lose_no_write() -> Result<()> {
         }
     }
     ensemble.wait_for_line(1, 0, &["ERROR", "autopurge", "log.100000001"])
+}
+
+#[test]
+fn snapshot_replaces_the_log_files_that_are_too_many_to_keep_open() -> Result<()> {
+    let (clients, mut written) = (Clients::new()?, 0);
+    let mut ensemble = Ensemble::new("cleanup-many", &[Zab; 2])?;
+    // The servers then keep 32 of about 50 log files open.
+    ensemble.prefix = ["prlimit", "--nofile=1024"].map(str::to_owned).into();
+    ensemble.serve(&[1, 2])?;
+    write(&clients, &ensemble.address(1), 10_000, 5000, &mut written)?;
+    ensemble.wait_until_in_sync(&[1, 2])?;
+    for id in [1, 2] {
+        let from = ensemble.log(id).len();
+        run(BY_AGE, Zab, ensemble.directory_of(id))?;
+        ensemble.wait_for_line(id, from, &["ERROR", "no longer has it open"])?;
+        ensemble.wait_for_line(id, from, &["snapshot written"])?;
+    }
+    [1, 2].into_iter().try_for_each(|id| ensemble.kill(id))?;
+    ensemble.serve(&[1, 2])?;
+    ensure!(count_writes(&clients, &clients.connect(&ensemble.address(1))?.0)? == written);
+    ensure!(!ensemble.log(1).contains("quarantined"), "{}", ensemble.log(1));
+    Ok(())
 }
 
 #[test]
@@ -167,7 +192,8 @@ fn history(
     bytes: usize,
     is_large: bool,
 ) -> Result<(Ensemble, i32, u8)> {
-    let (mut ensemble, mut written) = (Ensemble::new("cleanup-table", &[kind; 3])?, 0);
+    let mut ensemble = Ensemble::with_lines("cleanup-table", &[kind; 3], DEFAULT_FILES)?;
+    let mut written = 0;
     let leader = ensemble.serve(&ALL)?;
     let (address, follower) = (ensemble.address(leader), leader % 3 + 1);
     if is_large {

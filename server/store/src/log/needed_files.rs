@@ -18,7 +18,7 @@ use crate::log::reader::logs;
 use crate::log::segment;
 
 /// Returns the most log files that are kept open, given the limit on file descriptors. Only a link
-/// or a new snapshot can replace an older file. A burst of writes can leave many small files.
+/// or a new snapshot can replace an older file. A small `preAllocSize` leaves many files.
 #[must_use]
 pub fn open_logs_max(open_files_max: Option<u64>) -> u64 {
     open_files_max.map_or(u64::MAX, |it| it / 64).clamp(OPEN_LOGS_MIN, 4096)
