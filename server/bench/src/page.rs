@@ -74,6 +74,7 @@ fn introduction(results: &Results, directory: &str) -> String {
          This page compares zab-server (*zab* in the tables) with Apache ZooKeeper {} \
          (*Java*). zab-server is no better in the [p99.9 of writes](#one-server), in the \
          [p99 of a lock](#java-client), in the [bytes that it writes](#large-tree) to the disk, \
+         in the time of [one backup](#backup-and-restore), \
          or when the [leader freezes](#failover).\n\n\
          `make bench` generates the page and its [raw results]({directory}/results.json), which \
          name the build of each part. `zab-bench compare --help` lists further parts, and \
