@@ -1878,6 +1878,96 @@ spec:
                       message: size must be a quantity above 0, such as 10Gi
                       rule: isQuantity(self.size) && quantity(self.size).isGreaterThan(quantity('0'))
                 type: object
+              tenants:
+                description: |-
+                  The namespaces whose ZabUsers may use this ensemble. If unset, only its own namespace may.
+                  It needs `auth.required`. Changing it restarts no server.
+                properties:
+                  acceptOpenZnodes:
+                    description: |-
+                      If true, tenants are allowed although they can use the znodes outside the chroots that are
+                      open to `world:anyone`.
+                    type: boolean
+                  maxChroots:
+                    description: >-
+                      The most chroots of one namespace, including those of deleted users. Defaults
+                      to 20.
+                    format: uint32
+                    maximum: 2000.0
+                    minimum: 1.0
+                    type: integer
+                  namespaceSelector:
+                    description: |-
+                      Labels of the allowed namespaces. The users of a namespace that no longer matches are
+                      revoked, and their data is kept.
+                    properties:
+                      matchExpressions:
+                        description: Requirements that must all hold.
+                        items:
+                          description: A requirement on one label.
+                          properties:
+                            key:
+                              description: Name of the label.
+                              type: string
+                            operator:
+                              description: "`In`, `NotIn`, `Exists` or `DoesNotExist`."
+                              enum:
+                              - In
+                              - NotIn
+                              - Exists
+                              - DoesNotExist
+                              type: string
+                            values:
+                              description: Values for `In` and `NotIn`.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        maxItems: 32
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: Labels that must all be present.
+                        type: object
+                    type: object
+                  quota:
+                    description: |-
+                      The most that all users of one namespace may store together. It needs `enforceQuota` in
+                      `spec.config`.
+                    minProperties: 1
+                    properties:
+                      bytes:
+                        description: The size of the znodes' data, such as `100Mi`. If unset, it has no limit.
+                        minimum: 1.0
+                        pattern: ^[1-9][0-9]{0,11}([.][0-9]{1,3})?(k|M|G|Ki|Mi|Gi)?$
+                        x-kubernetes-int-or-string: true
+                      znodes:
+                        description: The number of znodes. If unset, it has no limit.
+                        format: int64
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                required:
+                - namespaceSelector
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .namespaceSelector
+                  message: >-
+                    namespaceSelector needs matchLabels or matchExpressions; to allow all
+                    namespaces, require that the label kubernetes.io/metadata.name exists
+                  rule: >-
+                    has(self.namespaceSelector.matchLabels) &&
+                    self.namespaceSelector.matchLabels.size() > 0 || has(self.namespaceSelector.matchExpressions) &&
+                    self.namespaceSelector.matchExpressions.size() > 0
+                - fieldPath: .namespaceSelector
+                  message: >-
+                    In and NotIn need values, and the other operators take none; to allow no
+                    namespace, remove tenants
+                  rule: "!has(self.namespaceSelector.matchExpressions) || self.namespaceSelector.matchExpressions.all(e, (has(e.values) && e.values.size() > 0) == (e.operator == 'In' || e.operator == 'NotIn'))"
               tls:
                 description: |-
                   TLS for clients and between servers. `tls: {}` requires it for both, with certificates from
@@ -2199,6 +2289,16 @@ spec:
               rule: >-
                 self.replicas > 1 || !has(self.maintenance.fenced) || self.maintenance.fenced
                 == ''
+            - fieldPath: .tenants
+              message: >-
+                only ACLs keep tenants apart; set auth.required to true, and remove skipACL
+                from config
+              rule: "!has(self.tenants) || has(self.auth) && has(self.auth.required) && self.auth.required && !('skipACL' in self.config) && !('zookeeper.skipACL' in self.config)"
+            - fieldPath: .tenants
+              message: >-
+                the quota of tenants would have no effect; set enforceQuota to "true" in
+                config, which also enforces all older hard quotas
+              rule: "!has(self.tenants) || !has(self.tenants.quota) || 'enforceQuota' in self.config || 'zookeeper.enforceQuota' in self.config"
             - fieldPath: .config
               message: >-
                 config has a TLS key that the operator derives from spec.tls; remove it (only

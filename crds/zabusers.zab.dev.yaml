@@ -38,6 +38,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
+    - description: Use of the quota in percent, rounded down to a multiple of 5
+      jsonPath: .status.quota.usedPercent
+      name: Quota-%
+      type: integer
     - description: Time since the password changed
       jsonPath: .status.passwordChangeTime
       name: Password-age
@@ -89,13 +93,17 @@ spec:
                 - message: chroot must be outside /zookeeper, which belongs to the servers
                   rule: "!(self + '/').startsWith('/zookeeper/')"
               cluster:
-                description: Name of the ZabCluster, in the same namespace. Immutable.
-                maxLength: 40
+                description: |-
+                  Name of the ZabCluster, in the same namespace. With `<namespace>/<name>`, the user is a
+                  tenant of that ZabCluster, whose `spec.tenants` must allow this namespace. Immutable.
+                maxLength: 104
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: cluster is immutable; create a new ZabUser for the other ZabCluster
                   rule: self == oldSelf
+                - message: cluster must be the name of a ZabCluster, or <namespace>/<name>
+                  rule: "!self.contains('/') || self.matches('^[a-z0-9-]+/[a-z0-9-]+$')"
               deletionProtection:
                 description: |-
                   If true, the API server refuses to delete this ZabUser, unless its namespace is being
@@ -119,6 +127,21 @@ spec:
                     type: string
                 required:
                 - name
+                type: object
+              quota:
+                description: Hard limits on the chroot. The ZabCluster needs `enforceQuota` in `spec.config`.
+                minProperties: 1
+                properties:
+                  bytes:
+                    description: The size of the znodes' data, such as `100Mi`. If unset, it has no limit.
+                    minimum: 1.0
+                    pattern: ^[1-9][0-9]{0,11}([.][0-9]{1,3})?(k|M|G|Ki|Mi|Gi)?$
+                    x-kubernetes-int-or-string: true
+                  znodes:
+                    description: The number of znodes. If unset, it has no limit.
+                    format: int64
+                    minimum: 1.0
+                    type: integer
                 type: object
               rotation:
                 description: When the password changes, and how long the previous one stays valid.
@@ -146,8 +169,8 @@ spec:
                 type: object
               secretTemplate:
                 description: |-
-                  Additional metadata of the connection Secret, for example for a tool that copies the Secret
-                  to other namespaces.
+                  Additional metadata of the connection Secret, for example for a tool that restarts pods when
+                  the Secret changes.
                 properties:
                   annotations:
                     additionalProperties:
@@ -187,6 +210,11 @@ spec:
                 rotation.nonce and rotation.intervalSeconds apply only to generated passwords;
                 remove them, and change the password in passwordSecret to rotate it
               rule: "!has(self.passwordSecret) || !has(self.rotation) || !has(self.rotation.nonce) && !has(self.rotation.intervalSeconds)"
+            - fieldPath: .cluster
+              message: >-
+                a user whose cluster names a namespace is a tenant, and cannot set username,
+                chroot, adopt or quota
+              rule: "!self.cluster.contains('/') || !has(self.username) && !has(self.chroot) && !has(self.adopt) && !has(self.quota)"
           status:
             default:
               observedGeneration: -1
@@ -278,6 +306,30 @@ spec:
                   works.
                 format: date-time
                 type: string
+              quota:
+                description: The quota that applies to the user, and its use.
+                properties:
+                  bytes:
+                    description: Limit on the size of their data.
+                    format: int64
+                    type: integer
+                  bytesPercent:
+                    description: Use of the limit on bytes.
+                    format: int64
+                    type: integer
+                  usedPercent:
+                    description: The higher of the two percentages.
+                    format: int64
+                    type: integer
+                  znodes:
+                    description: Limit on the number of znodes.
+                    format: int64
+                    type: integer
+                  znodesPercent:
+                    description: Use of the limit on znodes.
+                    format: int64
+                    type: integer
+                type: object
               username:
                 description: Name that the application authenticates with.
                 type: string

@@ -88,7 +88,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     installation) needs=(lab make skopeo docker-registry dpkg curl unzip zstd) ;;
     soak_servers | soak_leak) needs=(root namespaces go ss iptables) ;;
     faults | sites) needs=(lab javac mvn) ;;
-    node_replacement | ordinary_day | secured_day | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
+    node_replacement | ordinary_day | secured_day | tenants | zone_loss) needs=(lab javac mvn python3 g++ krb5-config libzookeeper) ;;
     swap) needs=(lab javac mvn dpkg) ;;
     release_images) needs=(lab make skopeo docker-registry podman dpkg curl unzip zstd) ;;
     vm) needs=(root namespaces go make dpkg curl unzip zstd "${vm_packages[@]%=*}") ;;
@@ -548,6 +548,10 @@ stage_ordinary_day() { # five client libraries keep their sessions in ordinary e
 }
 stage_secured_day() { # the same clients behind the sidecar, with TLS and required authentication; it removes a running lab
   test_clients ordinary_day::secured_
+}
+stage_tenants() { # kazoo and Curator use an ensemble from other namespaces; it removes a running lab
+  "$lab" policies build
+  test_clients tenants::
 }
 stage_node_replacement() { # the same clients, while every node is replaced by an empty one; it removes a running lab
   test_clients node_replacement::

@@ -888,7 +888,7 @@ tests:
       - { eval_time: 7m, alertname: ZabQuorumLost, exp_alerts: [] }
       - { eval_time: 15m, alertname: ZabStandbySourceLost, exp_alerts: [] }
 
-  - name: one of three users needs help
+  - name: one of four users needs help
     interval: 1m
     input_series:
       - series: zab_operator_user_condition{name="orders",condition="Ready",status="False",reason="ChrootTaken",namespace="ns",ensemble="x",zab_component="operator"}
@@ -896,6 +896,8 @@ tests:
       - series: zab_operator_user_condition{name="billing",condition="Ready",status="True",reason="Provisioned",namespace="ns",ensemble="x",zab_component="operator"}
         values: 1x15
       - series: zab_operator_user_condition{name="search",condition="Ready",status="False",reason="Paused",namespace="ns",ensemble="x",zab_component="operator"}
+        values: 1x15
+      - series: zab_operator_user_condition{name="stranger",condition="Ready",status="False",reason="TenantNotAllowed",namespace="other",ensemble="ns/x",zab_component="operator"}
         values: 1x15
     alert_rule_test:
       - { eval_time: 14m, alertname: ZabUserNotReady, exp_alerts: [] }
@@ -907,6 +909,24 @@ tests:
               summary: The operator cannot provision a user.
               description: The ZabUser ns/orders is not ready.
               runbook_url: docs/runbooks/user-not-ready.md
+
+  - name: tenant fills one limit of its quota
+    interval: 1m
+    input_series:
+      - series: zab_operator_user_quota_used_ratio{name="orders",limit="bytes",namespace="shop",ensemble="ns/x",zab_component="operator"}
+        values: 0.75x4 0.8x10
+      - series: zab_operator_user_quota_used_ratio{name="orders",limit="znodes",namespace="shop",ensemble="ns/x",zab_component="operator"}
+        values: 0.75x15
+    alert_rule_test:
+      - { eval_time: 9m, alertname: ZabUserQuotaFilling, exp_alerts: [] }
+      - eval_time: 10m
+        alertname: ZabUserQuotaFilling
+        exp_alerts:
+          - exp_labels: { namespace: shop, ensemble: ns/x, name: orders, limit: bytes, severity: warning }
+            exp_annotations:
+              summary: A user's quota is nearly full.
+              description: The ZabUser shop/orders has used 80% of its quota of bytes.
+              runbook_url: docs/runbooks/user-quota-filling.md
 
   - name: standby operator takes over, and later loses the Lease
     interval: 1m

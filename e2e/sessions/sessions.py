@@ -5,6 +5,7 @@ import os
 import sys
 import time
 from contextlib import suppress
+from pathlib import Path
 from threading import Event, Thread
 
 from kazoo.client import KazooClient
@@ -27,8 +28,17 @@ def write(client: KazooClient, path: str) -> None:
     notified.wait()
 
 
+def login() -> dict:
+    """Returns the manual's options for the connection Secret in $BINDING, if that is set."""
+    if "BINDING" not in os.environ:
+        return {}
+    secret = Path(os.environ["BINDING"])
+    credentials = ":".join((secret / key).read_text() for key in ("username", "password"))
+    return {"use_ssl": True, "check_hostname": True, "ca": str(secret / "ca.crt"), "auth_data": [("digest", credentials)]}
+
+
 def hold(name: str, timeout_ms: str, hosts: str) -> None:
-    client = KazooClient(hosts=hosts, timeout=int(timeout_ms) / 1000)
+    client = KazooClient(hosts=hosts, timeout=int(timeout_ms) / 1000, **login())
     client.add_listener(lambda state: report(name, state))
     client.start()
     # The library replaces an expired session by itself.

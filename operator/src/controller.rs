@@ -210,13 +210,12 @@ async fn control(
     let controllers = scopes.into_iter().map(|namespace| {
         let scope = Scope { client: client.clone(), namespace };
         let Context { operator, guard, recorder, .. } = &*context;
+        let mut users =
+            users::reconcile::Context::new(operator.clone(), guard.clone(), recorder.clone());
+        users.watches_all = scope.namespace.is_none();
         let reconcilers: [Arc<dyn Reconciler>; 3] = [
             context.clone(),
-            Arc::new(users::reconcile::Context::new(
-                operator.clone(),
-                guard.clone(),
-                recorder.clone(),
-            )),
+            Arc::new(users),
             Arc::new(backups::reconcile::Context::new(
                 operator.clone(),
                 guard.clone(),
@@ -259,9 +258,10 @@ impl Reconciler for Context {
         labelled.into_iter().chain([pools]).collect()
     }
 
-    fn on_change(&self, key: &Key) {
-        self.cache.invalidate(key);
-        self.lost_servers.on_change(key);
+    fn on_change(&self, key: Key) -> Key {
+        self.cache.invalidate(&key);
+        self.lost_servers.on_change(&key);
+        key
     }
 
     fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action> {

@@ -24,6 +24,8 @@ pub struct Context<M> {
     pub(crate) guard: Guard,
     pub(crate) recorder: EventRecorder,
     pub(crate) deletion_policy: DeletionPolicy,
+    /// Whether the operator watches all namespaces.
+    pub watches_all: bool,
     limiter: ReconcileLimiter,
     memories: Mutex<HashMap<Key, M>>,
 }
@@ -31,8 +33,8 @@ pub struct Context<M> {
 impl<M: Default> Context<M> {
     /// Creates the context of the operator with the name `operator` in `status.operator`.
     pub fn new(operator: String, guard: Guard, recorder: EventRecorder) -> Self {
-        let (deletion_policy, limiter) = Default::default();
-        Self { operator, guard, recorder, deletion_policy, limiter, memories: Mutex::default() }
+        let (deletion_policy, limiter, memories) = Default::default();
+        Self { operator, guard, recorder, deletion_policy, watches_all: false, limiter, memories }
     }
 
     pub(crate) fn client(&self) -> &Client {

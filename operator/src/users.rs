@@ -11,6 +11,7 @@ mod certificate;
 mod passwords;
 mod primary;
 mod servers;
+mod tenants;
 mod znodes;
 
 mod observe;
@@ -18,6 +19,8 @@ mod observe;
 mod kept;
 
 mod credentials;
+
+mod pass;
 
 pub mod reconcile;
 

@@ -115,8 +115,9 @@ pub trait Reconciler: Send + Sync {
     /// Returns the kinds to watch besides `ZabCluster`.
     fn related(&self) -> Vec<Related>;
 
-    /// Notes that a related object of the ensemble `key` has changed.
-    fn on_change(&self, key: &Key);
+    /// Notes that a related object has changed. `key` has its namespace, and the name with which it
+    /// refers to its ensemble. Returns the key of that ensemble.
+    fn on_change(&self, key: Key) -> Key;
 
     /// Reconciles an ensemble, and returns when to do so again.
     fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action>;
@@ -138,9 +139,8 @@ pub async fn run(
     for related in reconciler.related() {
         let reconciler = reconciler.clone();
         let trigger = move |namespace: Option<String>, name: &str| {
-            let key = (namespace?, name.to_owned());
-            reconciler.on_change(&key);
-            Some(ObjectRef::<Watched>::new(name).within(&key.0))
+            let key = reconciler.on_change((namespace?, name.to_owned()));
+            Some(ObjectRef::<Watched>::new(&key.1).within(&key.0))
         };
         controller = match related {
             Related::BySpec(kind) => {

@@ -416,7 +416,7 @@ groups:
       - alert: ZabUserNotReady
         expr: |
           group by (namespace, ensemble, name) (
-            zab_operator_user_condition{zab_component="operator", condition="Ready", status!="True", reason!="Paused"}
+            zab_operator_user_condition{zab_component="operator", condition="Ready", status!="True", reason!~"Paused|TenantNotAllowed"}
           )
           unless on (namespace, ensemble) ensemble:zab_quorum_expected:last == 0
           unless on (namespace, ensemble) zab_standby_info
@@ -427,6 +427,19 @@ groups:
           summary: The operator cannot provision a user.
           description: The ZabUser {{ $labels.namespace }}/{{ $labels.name }} is not ready.
           runbook_url: docs/runbooks/user-not-ready.md
+
+      - alert: ZabUserQuotaFilling
+        expr: |
+          max by (namespace, ensemble, name, limit) (zab_operator_user_quota_used_ratio{zab_component="operator"}) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A user's quota is nearly full.
+          description: >-
+            The ZabUser {{ $labels.namespace }}/{{ $labels.name }} has used {{ $value | humanizePercentage }}
+            of its quota of {{ $labels.limit }}.
+          runbook_url: docs/runbooks/user-quota-filling.md
 
       - alert: ZabOperatorDown
         expr: |

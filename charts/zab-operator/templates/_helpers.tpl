@@ -186,6 +186,12 @@ A namespace admin can grant only what the role `admin` has. Add every rule that 
 - apiGroups: [zab.dev]
   resources: [zabclusters, zabobserverpools, zabusers, zabbackups, zabbackupschedules]
   verbs: [get, list, watch]
+{{- if not .Values.watchNamespaces }}
+# Find the namespaces that spec.tenants selects.
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [list]
+{{- end }}
 # Create the ZabBackups of a schedule, and delete those beyond its history limit.
 - apiGroups: [zab.dev]
   resources: [zabbackups]

@@ -1879,6 +1879,96 @@ spec:
                       message: size must be a quantity above 0, such as 10Gi
                       rule: isQuantity(self.size) && quantity(self.size).isGreaterThan(quantity('0'))
                 type: object
+              tenants:
+                description: |-
+                  The namespaces whose ZabUsers may use this ensemble. If unset, only its own namespace may.
+                  It needs `auth.required`. Changing it restarts no server.
+                properties:
+                  acceptOpenZnodes:
+                    description: |-
+                      If true, tenants are allowed although they can use the znodes outside the chroots that are
+                      open to `world:anyone`.
+                    type: boolean
+                  maxChroots:
+                    description: >-
+                      The most chroots of one namespace, including those of deleted users. Defaults
+                      to 20.
+                    format: uint32
+                    maximum: 2000.0
+                    minimum: 1.0
+                    type: integer
+                  namespaceSelector:
+                    description: |-
+                      Labels of the allowed namespaces. The users of a namespace that no longer matches are
+                      revoked, and their data is kept.
+                    properties:
+                      matchExpressions:
+                        description: Requirements that must all hold.
+                        items:
+                          description: A requirement on one label.
+                          properties:
+                            key:
+                              description: Name of the label.
+                              type: string
+                            operator:
+                              description: "`In`, `NotIn`, `Exists` or `DoesNotExist`."
+                              enum:
+                              - In
+                              - NotIn
+                              - Exists
+                              - DoesNotExist
+                              type: string
+                            values:
+                              description: Values for `In` and `NotIn`.
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - key
+                          - operator
+                          type: object
+                        maxItems: 32
+                        type: array
+                      matchLabels:
+                        additionalProperties:
+                          type: string
+                        description: Labels that must all be present.
+                        type: object
+                    type: object
+                  quota:
+                    description: |-
+                      The most that all users of one namespace may store together. It needs `enforceQuota` in
+                      `spec.config`.
+                    minProperties: 1
+                    properties:
+                      bytes:
+                        description: The size of the znodes' data, such as `100Mi`. If unset, it has no limit.
+                        minimum: 1.0
+                        pattern: ^[1-9][0-9]{0,11}([.][0-9]{1,3})?(k|M|G|Ki|Mi|Gi)?$
+                        x-kubernetes-int-or-string: true
+                      znodes:
+                        description: The number of znodes. If unset, it has no limit.
+                        format: int64
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                required:
+                - namespaceSelector
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .namespaceSelector
+                  message: >-
+                    namespaceSelector needs matchLabels or matchExpressions; to allow all
+                    namespaces, require that the label kubernetes.io/metadata.name exists
+                  rule: >-
+                    has(self.namespaceSelector.matchLabels) &&
+                    self.namespaceSelector.matchLabels.size() > 0 || has(self.namespaceSelector.matchExpressions) &&
+                    self.namespaceSelector.matchExpressions.size() > 0
+                - fieldPath: .namespaceSelector
+                  message: >-
+                    In and NotIn need values, and the other operators take none; to allow no
+                    namespace, remove tenants
+                  rule: "!has(self.namespaceSelector.matchExpressions) || self.namespaceSelector.matchExpressions.all(e, (has(e.values) && e.values.size() > 0) == (e.operator == 'In' || e.operator == 'NotIn'))"
               tls:
                 description: |-
                   TLS for clients and between servers. `tls: {}` requires it for both, with certificates from
@@ -2200,6 +2290,16 @@ spec:
               rule: >-
                 self.replicas > 1 || !has(self.maintenance.fenced) || self.maintenance.fenced
                 == ''
+            - fieldPath: .tenants
+              message: >-
+                only ACLs keep tenants apart; set auth.required to true, and remove skipACL
+                from config
+              rule: "!has(self.tenants) || has(self.auth) && has(self.auth.required) && self.auth.required && !('skipACL' in self.config) && !('zookeeper.skipACL' in self.config)"
+            - fieldPath: .tenants
+              message: >-
+                the quota of tenants would have no effect; set enforceQuota to "true" in
+                config, which also enforces all older hard quotas
+              rule: "!has(self.tenants) || !has(self.tenants.quota) || 'enforceQuota' in self.config || 'zookeeper.enforceQuota' in self.config"
             - fieldPath: .config
               message: >-
                 config has a TLS key that the operator derives from spec.tls; remove it (only
@@ -3359,6 +3459,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Status
       type: string
+    - description: Use of the quota in percent, rounded down to a multiple of 5
+      jsonPath: .status.quota.usedPercent
+      name: Quota-%
+      type: integer
     - description: Time since the password changed
       jsonPath: .status.passwordChangeTime
       name: Password-age
@@ -3410,13 +3514,17 @@ spec:
                 - message: chroot must be outside /zookeeper, which belongs to the servers
                   rule: "!(self + '/').startsWith('/zookeeper/')"
               cluster:
-                description: Name of the ZabCluster, in the same namespace. Immutable.
-                maxLength: 40
+                description: |-
+                  Name of the ZabCluster, in the same namespace. With `<namespace>/<name>`, the user is a
+                  tenant of that ZabCluster, whose `spec.tenants` must allow this namespace. Immutable.
+                maxLength: 104
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: cluster is immutable; create a new ZabUser for the other ZabCluster
                   rule: self == oldSelf
+                - message: cluster must be the name of a ZabCluster, or <namespace>/<name>
+                  rule: "!self.contains('/') || self.matches('^[a-z0-9-]+/[a-z0-9-]+$')"
               deletionProtection:
                 description: |-
                   If true, the API server refuses to delete this ZabUser, unless its namespace is being
@@ -3440,6 +3548,21 @@ spec:
                     type: string
                 required:
                 - name
+                type: object
+              quota:
+                description: Hard limits on the chroot. The ZabCluster needs `enforceQuota` in `spec.config`.
+                minProperties: 1
+                properties:
+                  bytes:
+                    description: The size of the znodes' data, such as `100Mi`. If unset, it has no limit.
+                    minimum: 1.0
+                    pattern: ^[1-9][0-9]{0,11}([.][0-9]{1,3})?(k|M|G|Ki|Mi|Gi)?$
+                    x-kubernetes-int-or-string: true
+                  znodes:
+                    description: The number of znodes. If unset, it has no limit.
+                    format: int64
+                    minimum: 1.0
+                    type: integer
                 type: object
               rotation:
                 description: When the password changes, and how long the previous one stays valid.
@@ -3467,8 +3590,8 @@ spec:
                 type: object
               secretTemplate:
                 description: |-
-                  Additional metadata of the connection Secret, for example for a tool that copies the Secret
-                  to other namespaces.
+                  Additional metadata of the connection Secret, for example for a tool that restarts pods when
+                  the Secret changes.
                 properties:
                   annotations:
                     additionalProperties:
@@ -3508,6 +3631,11 @@ spec:
                 rotation.nonce and rotation.intervalSeconds apply only to generated passwords;
                 remove them, and change the password in passwordSecret to rotate it
               rule: "!has(self.passwordSecret) || !has(self.rotation) || !has(self.rotation.nonce) && !has(self.rotation.intervalSeconds)"
+            - fieldPath: .cluster
+              message: >-
+                a user whose cluster names a namespace is a tenant, and cannot set username,
+                chroot, adopt or quota
+              rule: "!self.cluster.contains('/') || !has(self.username) && !has(self.chroot) && !has(self.adopt) && !has(self.quota)"
           status:
             default:
               observedGeneration: -1
@@ -3599,6 +3727,30 @@ spec:
                   works.
                 format: date-time
                 type: string
+              quota:
+                description: The quota that applies to the user, and its use.
+                properties:
+                  bytes:
+                    description: Limit on the size of their data.
+                    format: int64
+                    type: integer
+                  bytesPercent:
+                    description: Use of the limit on bytes.
+                    format: int64
+                    type: integer
+                  usedPercent:
+                    description: The higher of the two percentages.
+                    format: int64
+                    type: integer
+                  znodes:
+                    description: Limit on the number of znodes.
+                    format: int64
+                    type: integer
+                  znodesPercent:
+                    description: Use of the limit on znodes.
+                    format: int64
+                    type: integer
+                type: object
               username:
                 description: Name that the application authenticates with.
                 type: string

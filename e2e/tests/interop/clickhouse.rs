@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use client::{Acl, CreateMode, Watch};
+use client::{Acl, CreateMode, Id, Watch};
 use e2e::kubernetes::lab::series;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
@@ -191,6 +191,49 @@ fn fill_tree(python: &str, root: &str, lines: &str, is_proxied: bool) -> Result<
     ensure!(refusal.contains("Bad arguments"), "{refusal}");
     assert_eq!(clickhouse.query("SELECT length(v) FROM d.map WHERE k = 0")?, "400000");
     assert!(clients.wait(client.exists(&format!("{root}/maps/m"), Watch::No))?.is_some());
+    Ok(())
+}
+
+/// The znodes are those that the operator makes for a tenant. ClickHouse logs in as the stored user.
+#[test]
+fn tenant_at_its_quota_fails_only_the_query_and_can_make_room() -> Result<()> {
+    let lines = format!(
+        "{ENABLED}enforceQuota=true\nenforce.auth.enabled=true\nenforce.auth.schemes=user\n\
+         DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n"
+    );
+    let mut ensemble = Ensemble::with_lines("clickhouse-quota", &[Zab; 2], &lines)?;
+    ensemble.serve(&[1, 2])?;
+    let clients = Clients::new()?;
+    let (client, _events) = clients.connect(&ensemble.address(1))?;
+    clients.wait(client.add_auth("digest", b"super:test"))?;
+    let entry = |scheme, id: &'static str, perms| Acl { perms, id: Id { scheme, id: id.into() } };
+    let (closed, private) =
+        ([entry("world", "anyone", 0)], [entry("user", "alice", 31), entry("inherit", "", 0)]);
+    let limits = "count=-1,bytes=-1=;byteHardLimit=1000000;countHardLimit=100;zabOperator=1";
+    for (path, data, acl) in [
+        ("/zookeeper/users", "", &closed[..]),
+        ("/zookeeper/users/alice", "digest-md5 27f2c59f218fbdb6ca4931bd09c81504", &closed),
+        ("/zookeeper/quota/shop", "", &closed),
+        ("/zookeeper/quota/shop/zookeeper_limits", limits, &closed),
+        ("/zookeeper/quota/shop/zookeeper_stats", "", &closed),
+        ("/shop", "", &closed),
+        ("/shop/orders", "", &private),
+    ] {
+        clients.wait(client.create(path, data.as_bytes(), acl, CreateMode::Persistent))?;
+    }
+    let settings = "<root>/shop/orders</root><identity>alice:secret</identity>";
+    let mut clickhouse = ClickHouse::start(&ensemble, settings)?;
+    clickhouse
+        .query("CREATE TABLE map (k UInt8, v String) ENGINE = KeeperMap('/m') PRIMARY KEY k")?;
+    // The first size reaches the limit on bytes, and the second that on znodes.
+    for bytes in [400_000, 1] {
+        let insert = |key| format!("INSERT INTO map SELECT {key}, repeat('v', {bytes})");
+        let refusal = (0..100).find_map(|key| Some((key, clickhouse.query(&insert(key)).err()?)));
+        let (rows, refusal) = refusal.context("the quota is not enforced")?;
+        ensure!(rows > 1 && refusal.to_string().contains("Bad arguments"), "{refusal}");
+        assert_eq!(clickhouse.query("SELECT count() FROM map")?, rows.to_string());
+        clickhouse.query("TRUNCATE TABLE map")?;
+    }
     Ok(())
 }
 

@@ -33,6 +33,8 @@ pub(crate) enum Command {
     Ui(ui::Command),
     #[command(flatten)]
     Clients(clients::Command),
+    /// List the chroots of other namespaces, their users, and the use of their quotas
+    Tenants(kubernetes::Target),
     /// Keep an application's connections open while the servers restart
     Proxy(proxy::Command),
     /// Take, list, verify and prune backups
@@ -61,7 +63,7 @@ pub(crate) fn definition(name: &'static str) -> clap::Command {
     }
     definition.build();
     definition.mut_subcommands(|command| match command.get_name() {
-        "shell" | "ui" | "proxy" | "restore" => command,
+        "shell" | "ui" | "tenants" | "proxy" | "restore" => command,
         name if data::Command::has_subcommand(name) => command,
         name if clients::Command::has_subcommand(name) => command,
         "backup" => command.mut_subcommands(|command| match command.get_name() {

@@ -29,6 +29,7 @@ mod clients;
 mod proxy;
 mod restore;
 mod standby;
+mod tenants;
 mod ui;
 
 mod arguments;

@@ -101,6 +101,7 @@ fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
         }
         Command::Ui(command) => command.run(invocation),
         Command::Clients(command) => clients::run(&command, invocation),
+        Command::Tenants(target) => crate::tenants::run(&target, invocation),
         Command::Proxy(command) => command.run(invocation),
         Command::Backup(command) => backup::run(command, invocation),
         Command::Restore(options) => restore::run(&options, invocation),

@@ -2,9 +2,12 @@
 //!
 //! [`account`] decides which `ZabUser` resources may exist together. [`tree`] plans the znodes,
 //! [`password`] and [`certificate`] plan the credentials, and [`status`] reports the result.
+//! [`tenants`] has the further rules for users from other namespaces.
 
 pub mod acl;
 pub mod reasons;
+
+pub mod quota;
 
 pub mod account;
 pub mod record;
@@ -14,3 +17,4 @@ pub mod password;
 pub mod tree;
 
 pub mod status;
+pub mod tenants;

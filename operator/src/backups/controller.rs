@@ -27,8 +27,9 @@ impl Reconciler for Context {
     }
 
     /// Creates the ensemble's memory, which marks it as one that has objects for backups.
-    fn on_change(&self, key: &Key) {
-        self.update(key, |_| ());
+    fn on_change(&self, key: Key) -> Key {
+        self.update(&key, |_| ());
+        key
     }
 
     fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action> {

@@ -1,5 +1,5 @@
 //! The metrics that mirror the custom resources: their conditions, whether an ensemble should have
-//! a quorum, and what its archive can restore.
+//! a quorum, what its archive can restore, and how much of its quota a user has used.
 //!
 //! Each scrape builds the series from a watch's copy of the resources. A series therefore ends with
 //! its resource, its reason or the watch, and a process on standby has none.
@@ -12,6 +12,7 @@ use futures::{Stream, StreamExt};
 use kube::ResourceExt;
 use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::watcher::{self, Event};
+use planner::crd::user::tenant_target;
 use planner::crd::{ZabBackupSchedule, ZabCluster, ZabObserverPool, ZabUser};
 use serde_json::Value;
 use tracing::debug;
@@ -65,7 +66,7 @@ struct Family {
     name: &'static str,
     help: String,
     /// The value of each series, by its formatted labels.
-    series: BTreeMap<String, i64>,
+    series: BTreeMap<String, String>,
 }
 
 impl Family {
@@ -73,13 +74,13 @@ impl Family {
         Self { name, help: help.to_owned(), series: BTreeMap::new() }
     }
 
-    fn set(&mut self, labels: &[(&str, &String)], value: i64) {
+    fn set(&mut self, labels: &[(&str, &String)], value: impl ToString) {
         let mut pairs = Vec::from_iter(labels.iter().map(|(label, text)| {
             let text = text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
             format!("{label}=\"{text}\"")
         }));
         pairs.sort();
-        self.series.insert(pairs.join(","), value);
+        self.series.insert(pairs.join(","), value.to_string());
     }
 
     fn render(self, text: &mut String) {
@@ -103,6 +104,8 @@ struct Summary {
     expects_quorum: bool,
     /// The values of the archive's metrics.
     archive: archive::Values,
+    /// The use of each limit of a user's quota, in percent.
+    quota: [(&'static str, Option<f64>); 2],
 }
 
 impl Summary {
@@ -123,6 +126,8 @@ impl Summary {
                 && spec["maintenance"]["stopped"] != true
                 && object.metadata.deletion_timestamp.is_none(),
             archive: archive::values(&status["backup"]),
+            quota: ["znodes", "bytes"]
+                .map(|it| (it, status["quota"][format!("{it}Percent")].as_f64())),
         }
     }
 }
@@ -178,6 +183,8 @@ impl Conditions {
         let watches = self.0.lock().expect("the mutex is not poisoned");
         let help = "Whether the ensemble has bootstrapped and is not stopped by its spec: 1 or 0.";
         let mut expected = Family::new("zab_operator_cluster_quorum_expected", help);
+        let help = "Use of each limit of a ZabUser's quota, rounded down to a multiple of 0.05.";
+        let mut quotas = Family::new("zab_operator_user_quota_used_ratio", help);
         let mut of_archives = archive::METRICS.map(|(name, help)| Family::new(name, help));
         let (mut families, mut foreign) = (Vec::new(), BTreeSet::new());
         // Ensembles come first, because they decide whose pools and users are left out.
@@ -188,7 +195,8 @@ impl Conditions {
                 let summaries = summaries.lock().expect("the mutex is not poisoned");
                 for ((namespace, name), summary) in summaries.iter() {
                     let ensemble = &summary.ensemble;
-                    let key = (namespace.clone(), ensemble.clone());
+                    let (home, own) = tenant_target(ensemble).unwrap_or((namespace, ensemble));
+                    let key = (home.to_owned(), own.to_owned());
                     if summary.is_foreign || foreign.contains(&key) {
                         foreign.insert(key);
                         continue;
@@ -201,6 +209,10 @@ impl Conditions {
                         let Some(value) = value else { continue };
                         gauge.set(&labels, value);
                     }
+                    for (limit, percent) in summary.quota {
+                        let (Some(percent), limit) = (percent, limit.to_owned()) else { continue };
+                        quotas.set(&[&labels[..], &[("limit", &limit)]].concat(), percent / 100.0);
+                    }
                     for [type_, status, reason] in &summary.conditions {
                         let own = [("condition", type_), ("status", status), ("reason", reason)];
                         conditions.set(&[labels, own].concat(), 1);
@@ -209,7 +221,7 @@ impl Conditions {
             }
             families.push(conditions);
         }
-        families.extend(of_archives.into_iter().chain([expected]));
+        families.extend(of_archives.into_iter().chain([expected, quotas]));
         families.sort_by_key(|family| family.name);
         families.into_iter().for_each(|family| family.render(text));
     }
@@ -317,6 +329,17 @@ mod tests {
         let expected = [("gaps", 1), ("restorable_until_timestamp_seconds", 60)]
             .map(|(name, value)| format!("zab_operator_cluster_backup_{name}{labels} {value}"));
         assert_eq!(series(&conditions, "_backup_"), expected);
+    }
+
+    #[test]
+    fn quota_has_a_series_for_each_limit() {
+        let conditions = Conditions::default();
+        let mut watch = Watch::new(&conditions, Kind::User);
+        let status = json!({ "quota": { "znodes": 10, "znodesPercent": 85, "usedPercent": 85 } });
+        watch.send(Event::Apply(object("a", json!({ "cluster": "other/x" }), status)));
+        let labels = r#"{ensemble="other/x",limit="znodes",name="a",namespace="ns"}"#;
+        let expected = format!("zab_operator_user_quota_used_ratio{labels} 0.85");
+        assert_eq!(series(&conditions, ""), [expected]);
     }
 
     #[test]

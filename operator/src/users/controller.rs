@@ -18,8 +18,8 @@ impl Reconciler for Context {
         vec![Related::BySpec(ApiResource::erase::<ZabUser>(&()))]
     }
 
-    fn on_change(&self, key: &Key) {
-        self.note_change(key);
+    fn on_change(&self, key: Key) -> Key {
+        self.note_change(&key)
     }
 
     fn reconcile<'a>(&'a self, cluster: &'a Watched) -> BoxFuture<'a, Action> {

@@ -11,6 +11,7 @@ use planner::names::PASSWORD_KEY;
 use planner::users::account::Account;
 use planner::users::certificate::CertificateRequest;
 use planner::users::password::{self, CHANGE_ANNOTATION, Change, PasswordSource, Published};
+use planner::users::quota::StoredQuota;
 use planner::users::reasons::{Problem, UserReason};
 use planner::users::status::Credentials;
 use secrecy::ExposeSecret as _;
@@ -71,15 +72,17 @@ impl<'a> UserCredentials<'a> {
         now_s: i64,
     ) -> Result<Self, Interruption> {
         let account = user.account.as_ref().map_err(Clone::clone)?;
-        let secret = user.secret.as_ref().map_err(|it| Interruption::Blocked(it.clone()))?.as_ref();
+        let secret = &user.secrets.as_ref().ok_or(Interruption::Retry)?.connection;
+        let secret = secret.as_ref().map_err(|it| Interruption::Blocked(it.clone()))?.as_ref();
         if let Some(secret) = secret {
-            check_owner(user, secret)?;
+            check_owner(user, secret).inspect_err(|_| user.forget_secrets())?;
         }
         let mut passwords = Passwords::new(&account.username);
         let current = secret.and_then(|secret| {
             let password = usable_password(value(secret, PASSWORD_KEY)?).ok()?;
             // A password that Java cannot use is replaced, unless `spec.passwordSecret` decides.
-            if user.given.is_none() && password::has_property_reference(password.expose_secret()) {
+            if user.given().is_none() && password::has_property_reference(password.expose_secret())
+            {
                 return None;
             }
             let password = passwords.add(password);
@@ -92,7 +95,7 @@ impl<'a> UserCredentials<'a> {
             let KeptPassword { password, change, .. } = predecessor?.clone();
             Some(Published { password: passwords.add(password), change })
         });
-        let source = match &user.given {
+        let source = match user.given() {
             Some(Ok(given)) => PasswordSource::Given(passwords.add(given.clone())),
             Some(Err(_)) => PasswordSource::Unavailable,
             None => PasswordSource::Generated(
@@ -171,10 +174,12 @@ impl<'a> UserCredentials<'a> {
             (accepted.len() > 1).then(|| chosen.overlap_end_s(self.account));
         let certificate_expiry_time_s =
             self.certificate.as_ref().map(|it| it.validity.not_after.as_second());
+        let quota = znodes.tree.quotas.get(self.account.quota_path());
         Ok(Credentials {
             change_time_s: chosen.change.time_s,
             previous_expiry_time_s,
             certificate_expiry_time_s,
+            quota: quota.filter(|it| it.is_managed).map(StoredQuota::status),
         })
     }
 
@@ -203,7 +208,11 @@ impl<'a> UserCredentials<'a> {
         endpoint: &Endpoint,
         published: &Published,
     ) -> Result<(), Interruption> {
-        let mut metadata = self.metadata.added_to(connection::user_secret(&self.user.resource));
+        let mut metadata = connection::user_secret(&self.user.resource);
+        // The owner's labels could make the owner's tools act on a tenant's namespace.
+        if !self.account.is_tenant() {
+            metadata = self.metadata.added_to(metadata);
+        }
         let name = metadata.name.clone().unwrap_or_default();
         let change = serde_json::to_string(&published.change).expect("a change serializes to JSON");
         metadata.annotations.get_or_insert_default().insert(CHANGE_ANNOTATION.to_owned(), change);
@@ -221,6 +230,7 @@ impl<'a> UserCredentials<'a> {
         if self.secret.is_some_and(|live| wanted.is_covered_by(live)) {
             return Ok(());
         }
+        self.user.forget_secrets();
         match window.write(wanted.write(api, self.secret)).await {
             Some(Ok(())) => Ok(()),
             Some(Err(error)) if error.status().is_some_and(|it| matches!(it.code, 403 | 422)) => {

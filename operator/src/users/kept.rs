@@ -5,6 +5,9 @@
 //! when its `ZabUser` is deleted while that `ZabCluster` exists, because that revokes the password.
 //! A copy from an earlier `ZabCluster` goes to the next `ZabUser` with the same username, if that
 //! is created within a week of the new `ZabCluster`.
+//!
+//! The password of a tenant stays in its own namespace. With sites, a tenant has a copy without a
+//! password, which tells it from the tenants of other sites.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,7 @@ use kube::{Api, Client, Resource as _, ResourceExt};
 use planner::crd::ZabCluster;
 use planner::model::drift;
 use planner::names::{self, ENSEMBLE_LABEL, FIELD_MANAGER};
-use planner::users::account::Account;
+use planner::users::account::{self, Account};
 use planner::users::password::Change;
 use planner::users::reasons::{Problem, UserReason};
 use secrecy::{ExposeSecret as _, SecretString};
@@ -113,9 +116,25 @@ impl<'a> KeptPasswords<'a> {
     /// Returns the copy of a `ZabUser` that had the username of `account`, and that was deleted
     /// with an earlier `ZabCluster`.
     pub(super) fn predecessor(&self, account: &Account) -> Option<&KeptPassword> {
-        let copy = self.copies.get(&account.username)?;
+        let copy = self.copies.get(&account.username).filter(|_| !account.is_tenant())?;
         (Some(&copy.cluster) != self.cluster.metadata.uid.as_ref() && copy.user != account.uid)
             .then_some(copy)
+    }
+
+    /// Adds the empty copy of a tenant that would otherwise count as another site's. Returns whether
+    /// it did. The tenant must not be stored before the copy is, or no site would revoke it.
+    pub(super) fn claim_tenant(&mut self, account: &Account) -> bool {
+        let is_missing = account.is_tenant() && self.is_foreign(&account.uid);
+        if is_missing {
+            let copy = KeptPassword {
+                cluster: self.cluster.uid().unwrap_or_default(),
+                user: account.uid.clone(),
+                password: SecretString::default(),
+                change: Change { nonce: String::new(), time_s: 0 },
+            };
+            self.copies.insert(account.username.clone(), copy);
+        }
+        is_missing
     }
 
     /// Drops the copies of deleted users, and writes the Secret if it differs.
@@ -123,10 +142,12 @@ impl<'a> KeptPasswords<'a> {
         &mut self,
         window: WriteWindow<'_>,
         users: &[User],
+        has_unseen_tenants: bool,
     ) -> Result<(), Failure> {
         let cluster = self.cluster.uid().unwrap_or_default();
-        self.copies.retain(|_, copy| {
-            let exists = users.iter().any(|it| it.resource.uid().as_ref() == Some(&copy.user));
+        self.copies.retain(|username, copy| {
+            let exists = has_unseen_tenants && account::is_tenant(username)
+                || users.iter().any(|it| it.resource.uid().as_ref() == Some(&copy.user));
             if exists {
                 copy.cluster.clone_from(&cluster);
             }

@@ -13,10 +13,11 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use planner::crd::ZabCluster;
 use planner::crd::spec::ClientTlsMode;
-use planner::names::{ENSEMBLE_LABEL, ports};
+use planner::names::{ENSEMBLE_LABEL, REVISION_CONTENT_ANNOTATION, ports};
 use planner::observed::inventory::parse;
 use planner::users::acl::{SYSTEM, USERS};
 use planner::users::reasons::{Problem, UserReason};
+use planner::users::tenants::Enforced;
 use tokio::time::{sleep, timeout};
 
 use super::primary::Writer;
@@ -36,6 +37,8 @@ pub(super) struct Servers {
     pods: Vec<(String, IpAddr)>,
     /// A pod whose server accepts no certificate of a stored user.
     without_certificates: Option<String>,
+    /// The rules that all pods enforce, including those that did not respond.
+    pub enforced: Enforced,
 }
 
 /// Returns the problem of users whose ensemble cannot be reached.
@@ -79,7 +82,9 @@ pub(super) async fn connect(
         let ip: IpAddr = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
         Some((pod.name_any(), ip, status(ip).await?))
     }));
-    let mut servers = Servers { pods: Vec::new(), without_certificates: None };
+    let revisions = pods.iter().filter_map(|it| it.annotations().get(REVISION_CONTENT_ANNOTATION));
+    let enforced = Enforced::by_revisions(revisions.map(String::as_str));
+    let mut servers = Servers { pods: Vec::new(), without_certificates: None, enforced };
     for (pod, ip, status) in responses.await.into_iter().flatten() {
         let status =
             status.map_err(|error| unavailable(cluster, &format!("pod {pod}: {error}")))?;

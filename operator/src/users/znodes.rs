@@ -1,7 +1,7 @@
 //! Reads and writes stored users, chroots and ACLs as the superuser. Every write is conditional on
 //! the version that was read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::anyhow;
 use client::{Client, CreateMode, Error, ErrorCode, Id, Watch};
@@ -10,7 +10,9 @@ use jute::multi::MultiOp;
 use jute::request::{CreateRequest, DeleteRequest, GivenAcl, SetDataRequest};
 use planner::users::account::Account;
 use planner::users::acl::{self, AclEntry, USERS};
+use planner::users::quota::{Amount, StoredQuota};
 use planner::users::record::Record;
+use planner::users::tenants;
 use planner::users::tree::{self, Step, Tree, Znode};
 use secrecy::{ExposeSecret as _, SecretString};
 
@@ -23,6 +25,14 @@ use crate::session;
 const BATCH: usize = 64;
 /// The version that matches every version.
 const ANY_VERSION: i32 = -1;
+
+/// What a search does after it has visited a znode.
+#[derive(PartialEq, Eq)]
+enum Next {
+    Descend,
+    SkipSubtree,
+    Stop,
+}
 
 /// A superuser session, with what it has read.
 pub(super) struct Znodes<'a> {
@@ -61,13 +71,18 @@ impl<'a> Znodes<'a> {
         for paths in paths.chunks(BATCH) {
             znodes.read_znodes(paths).await.map_err(describe)?;
         }
+        let paths = Vec::from_iter(BTreeSet::from_iter(accounts.iter().map(|it| it.quota_path())));
+        for paths in paths.chunks(BATCH) {
+            znodes.read_quotas(paths).await.map_err(describe)?;
+        }
         for (path, username) in znodes.tree.unproven_chroots() {
             let username = &username;
-            let is_private = |path: String| async move {
-                let read = if_exists(session.get_acl(&path).await)?;
-                Ok(read.is_none_or(|(acl, _)| acl::is_private_to(&planner_acl(acl), username)))
+            let visit = |path: String| async move {
+                let acl = if_exists(session.get_acl(&path).await)?.map(|it| planner_acl(it.0));
+                let is_private = acl.is_none_or(|acl| acl::is_private_to(&acl, username));
+                Ok(if is_private { Next::Descend } else { Next::Stop })
             };
-            if znodes.all_in_subtree(&path, is_private).await.map_err(describe)? {
+            if znodes.search(&path, visit).await.map_err(describe)?.is_none() {
                 znodes.tree.private_subtrees.insert(path);
             }
         }
@@ -91,7 +106,13 @@ impl<'a> Znodes<'a> {
     }
 
     async fn read_znodes(&mut self, paths: &[String]) -> Result<(), Error> {
-        let reads = paths.iter().map(|it| async { if_exists(self.session.get_acl(it).await) });
+        let reads = paths.iter().map(|path| async {
+            match self.session.exists(path, Watch::No).await? {
+                Some(stat) if !self.tree.needs_acl(path, stat.czxid) => Ok(Some((vec![], stat))),
+                Some(_) => if_exists(self.session.get_acl(path).await),
+                None => Ok(None),
+            }
+        });
         for (path, read) in paths.iter().zip(try_join_all(reads).await?) {
             self.tree.znodes.remove(path);
             let Some((acl, stat)) = read else { continue };
@@ -107,6 +128,51 @@ impl<'a> Znodes<'a> {
         Ok(())
     }
 
+    async fn read_quotas(&mut self, paths: &[&str]) -> Result<(), Error> {
+        let reads = paths.iter().map(|path| async {
+            let [limits, stats] = StoredQuota::znodes(path);
+            let Some((limits, _)) = read_data(self.session, &limits).await? else {
+                return Ok(None);
+            };
+            let stats = read_data(self.session, &stats).await?.map(|it| it.0);
+            Ok::<_, Error>(Some(StoredQuota::parse(&limits, &stats.unwrap_or_default())))
+        });
+        for (path, quota) in paths.iter().zip(try_join_all(reads).await?) {
+            self.tree.quotas.remove(*path);
+            self.tree.quotas.extend(quota.map(|it| ((*path).to_owned(), it)));
+        }
+        Ok(())
+    }
+
+    /// Returns a znode that is open to tenants. It tries `suspect` first, which an earlier search
+    /// has found, so that a large tree is read again only after that znode was closed.
+    pub(super) async fn find_open(
+        &self,
+        accepts_open_znodes: bool,
+        suspect: Option<&str>,
+    ) -> Result<Option<String>, Error> {
+        let visit = |path: String| async move {
+            if tenants::is_exempt(&path, &self.tree, accepts_open_znodes) {
+                return Ok(Next::SkipSubtree);
+            }
+            let is_open =
+                if_exists(self.session.get_acl(&path).await)?.is_some_and(|(acl, stat)| {
+                    tenants::is_open(&path, &planner_acl(acl), stat.data_length > 0, &self.tree)
+                });
+            Ok(if is_open { Next::Stop } else { Next::Descend })
+        };
+        match suspect.map(str::to_owned) {
+            // The znode may since have become part of a chroot.
+            Some(path)
+                if acl::ancestors(&path).all(|it| self.tree.owner(it).is_none())
+                    && visit(path.clone()).await? == Next::Stop =>
+            {
+                Ok(Some(path))
+            }
+            _ => self.search(acl::ROOT, visit).await,
+        }
+    }
+
     /// Executes `step`, and reads the known znodes that it may have changed.
     pub(super) async fn execute(&mut self, step: &Step) -> Result<(), Error> {
         let result = match step {
@@ -120,6 +186,10 @@ impl<'a> Znodes<'a> {
             Step::SetAclOfSubtree { path, acl, record } => {
                 self.set_acl_of_subtree(path, acl).await?;
                 self.write_record(record, None).await
+            }
+            Step::SetQuota { path, limits, acl } => {
+                self.set_quota(path, *limits, acl).await?;
+                return self.read_quotas(&[path]).await;
             }
         };
         if let Some(top) = step.path() {
@@ -151,35 +221,75 @@ impl<'a> Znodes<'a> {
         Ok(())
     }
 
+    /// Writes the znodes of a quota as zkCli does, but in one transaction.
+    async fn set_quota(
+        &self,
+        path: &str,
+        limits: Option<Amount>,
+        acl: &[AclEntry],
+    ) -> Result<(), Error> {
+        let ([limits_path, stats_path], acl) = (StoredQuota::znodes(path), wire_acl(acl));
+        let (text, mut operations) = (limits.map(Amount::to_text), Vec::new());
+        for path in acl::ancestors(&limits_path).chain([&*limits_path, &*stats_path]) {
+            let version = self.session.exists(path, Watch::No).await?.map(|stat| stat.version);
+            let data =
+                text.as_ref().map(|it| if path == limits_path { it.as_bytes() } else { b"" });
+            operations.extend(match (data, version) {
+                (Some(data), None) => Some(create(path, data, &acl)),
+                (Some(data), Some(version)) if path == limits_path => {
+                    Some(set_data(path, data, version))
+                }
+                (None, Some(version)) if path == limits_path || path == stats_path => {
+                    Some(MultiOp::Delete(DeleteRequest { path: path.into(), version }))
+                }
+                _ => None,
+            });
+        }
+        self.writer.write(operations).await
+    }
+
     async fn set_acl_of_subtree(&self, top: &str, acl: &[AclEntry]) -> Result<(), Error> {
         let acl = &wire_acl(acl);
         let set_acl = |path: String| async move {
-            if_exists(self.writer.set_acl(&path, acl, ANY_VERSION).await).map(|_| true)
+            // The quotas of tenants are closed already, and must not become readable.
+            if path.strip_prefix(acl::QUOTAS) == Some(acl::TENANTS) {
+                return Ok(Next::SkipSubtree);
+            }
+            if_exists(self.writer.set_acl(&path, acl, ANY_VERSION).await).map(|_| Next::Descend)
         };
-        self.all_in_subtree(top, set_acl).await.map(drop)
+        self.search(top, set_acl).await.map(drop)
     }
 
-    /// Returns whether `visit` is true for every znode at and below `top`. The children of a znode
-    /// are listed after its visit, so that other clients cannot add one behind a replaced ACL.
-    async fn all_in_subtree<F: Future<Output = Result<bool, Error>>>(
+    /// Visits the znodes at and below `top`, and returns the one at which `visit` has stopped. The
+    /// children of a znode are listed after its visit, so that other clients cannot add one behind
+    /// a replaced ACL.
+    async fn search<F: Future<Output = Result<Next, Error>>>(
         &self,
         top: &str,
         visit: impl Fn(String) -> F,
-    ) -> Result<bool, Error> {
+    ) -> Result<Option<String>, Error> {
         let mut pending = vec![top.to_owned()];
         while !pending.is_empty() {
             let batch = pending.split_off(pending.len().saturating_sub(BATCH));
-            if try_join_all(batch.iter().cloned().map(&visit)).await?.contains(&false) {
-                return Ok(false);
+            let mut parents = Vec::new();
+            for (path, next) in
+                batch.iter().zip(try_join_all(batch.iter().cloned().map(&visit)).await?)
+            {
+                match next {
+                    Next::Descend => parents.push(path),
+                    Next::SkipSubtree => {}
+                    Next::Stop => return Ok(Some(path.clone())),
+                }
             }
-            let lists = batch
+            let lists = parents
                 .iter()
                 .map(|path| async { if_exists(self.session.get_children(path, Watch::No).await) });
-            for (path, children) in batch.iter().zip(try_join_all(lists).await?) {
+            for (path, children) in parents.iter().zip(try_join_all(lists).await?) {
+                let path = path.trim_end_matches('/');
                 pending.extend(children.iter().flatten().map(|child| format!("{path}/{child}")));
             }
         }
-        Ok(true)
+        Ok(None)
     }
 
     /// Creates or replaces a stored user. `/zookeeper/users` exists, because the user's chroot is
@@ -214,6 +324,11 @@ impl<'a> Znodes<'a> {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether `account` is a tenant that has no stored user.
+    pub(super) fn is_new_tenant(&self, account: &Account) -> bool {
+        account.is_tenant() && !self.users.contains_key(&account.username)
     }
 
     /// Returns the zxid of the newest state that this session has seen.

@@ -10,6 +10,8 @@ mod backups;
 mod user_certificates;
 mod users;
 
+mod tenants;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 /// The directory of the compiled programs.
 const PROGRAMS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/sessions");
 const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
-const JAVA_TLS: [&str; 4] = [
+pub(crate) const JAVA_TLS: [&str; 4] = [
     "-Dzookeeper.client.secure=true",
     "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
     "-Dzookeeper.ssl.trustStore.location=/zookeeper/truststore.p12",

@@ -14,4 +14,5 @@ mod table;
 
 mod node_replacement;
 mod ordinary_day;
+mod tenants;
 mod zone_loss;

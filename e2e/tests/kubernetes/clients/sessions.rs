@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use anyhow::Result;
 use e2e::commands::Kubectl;
 use e2e::repository;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::libraries::{Library, add_sidecar};
 
@@ -97,12 +97,18 @@ pub(crate) struct Outcome {
 impl Sessions<'_> {
     /// Starts the pods, and waits for the sessions.
     pub(crate) fn open(&self) -> Result<Vec<Outcome>> {
+        self.open_with(|_| {})
+    }
+
+    /// Like [`Self::open`], with an `edit` of each pod's spec.
+    pub(crate) fn open_with(&self, edit: impl Fn(&mut Value)) -> Result<Vec<Outcome>> {
         let mut arguments = vec![self.activity.interval_ms().to_string()];
         arguments.extend(self.sessions().map(|(group, name)| {
             format!("{name}={}={}", group.timeout_s * 1000, group.connect_string)
         }));
         for library in self.libraries {
             let mut spec = library.pod(&arguments)?;
+            edit(&mut spec);
             spec["nodeName"] = json!(self.zone);
             if let Some(secret) = self.sidecar {
                 add_sidecar(self.kubectl, &mut spec, secret)?;

@@ -7,6 +7,7 @@
 mod release;
 
 mod fixtures;
+mod tenants;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

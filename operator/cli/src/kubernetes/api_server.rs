@@ -10,7 +10,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
 use kube::client::AuthError;
 use kube::{Api, Client, Resource};
-use planner::crd::ZabCluster;
+use planner::crd::user::tenant_target;
+use planner::crd::{ZabCluster, ZabUser};
 use planner::names::ENSEMBLE_LABEL;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -54,6 +55,15 @@ impl ApiServer {
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Self {
         Self { namespace: namespace.to_owned(), ..self.clone() }
+    }
+
+    /// Returns the ensemble of `user`, and the client for that ensemble's namespace.
+    pub(super) async fn ensemble_of_user(&self, user: &ZabUser) -> Result<(Self, Ensemble)> {
+        let cluster = &user.spec.cluster;
+        let (namespace, name) = tenant_target(cluster).unwrap_or((&self.namespace, cluster));
+        let api = self.in_namespace(namespace);
+        let ensemble = api.ensemble(Some(name)).await?;
+        Ok((api, ensemble))
     }
 
     pub(super) fn api<K>(&self) -> Api<K>

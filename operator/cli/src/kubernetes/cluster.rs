@@ -47,15 +47,11 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) async fn new(options: &Options) -> Result<Self> {
         let api = ApiServer::new(options).await?;
-        let ensemble = match &options.zab_user {
-            Some(name) => Some(api.get::<planner::crd::ZabUser>(name).await?.spec.cluster),
-            None => options.ensemble.clone(),
+        let (api, ensemble) = match &options.zab_user {
+            Some(name) => api.ensemble_of_user(&api.get(name).await?).await?,
+            None => (api.clone(), api.ensemble(options.ensemble.as_deref()).await?),
         };
-        Ok(Self {
-            ensemble: api.ensemble(ensemble.as_deref()).await?,
-            api,
-            pods: RefCell::default(),
-        })
+        Ok(Self { api, ensemble, pods: RefCell::default() })
     }
 
     /// Returns the name of each server pod, and a loopback address that leads to its client port.

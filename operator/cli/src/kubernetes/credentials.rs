@@ -22,9 +22,12 @@ use crate::exit::Code;
 /// access to the superuser's Secret.
 pub(crate) async fn connect(options: &Options, has_login: bool) -> Result<Endpoint> {
     let api = ApiServer::new(options).await?;
-    let (ensemble, mut endpoint) = match &options.zab_user {
+    let ((api, ensemble), mut endpoint) = match &options.zab_user {
         Some(name) => as_user(&api, name, options.ensemble.as_deref()).await?,
-        None => (api.ensemble(options.ensemble.as_deref()).await?, Endpoint::default()),
+        None => {
+            let ensemble = api.ensemble(options.ensemble.as_deref()).await?;
+            ((api, ensemble), Endpoint::default())
+        }
     };
     if options.zab_user.is_none() && !options.anonymous && !has_login {
         let advice = "the superuser's password is unavailable (--zab-user, --user and \
@@ -41,10 +44,14 @@ pub(crate) async fn connect(options: &Options, has_login: bool) -> Result<Endpoi
     Ok(endpoint)
 }
 
-async fn as_user(api: &ApiServer, name: &str, named: Option<&str>) -> Result<(Ensemble, Endpoint)> {
+async fn as_user(
+    api: &ApiServer,
+    name: &str,
+    named: Option<&str>,
+) -> Result<((ApiServer, Ensemble), Endpoint)> {
     let user: ZabUser = api.get(name).await?;
     let own = user.spec.cluster.as_str();
-    if let Some(other) = named.filter(|named| *named != own) {
+    if let Some(other) = named.filter(|named| own.rsplit('/').next() != Some(named)) {
         return Err(Code::Usage.error(format!("ZabUser {name} belongs to {own}, not to {other}")));
     }
     let Some(binding) = user.status.as_ref().and_then(|status| status.binding.as_ref()) else {
@@ -59,7 +66,7 @@ async fn as_user(api: &ApiServer, name: &str, named: Option<&str>) -> Result<(En
     };
     let chroot = entry(&secret, "chroot")?.to_owned();
     let endpoint = Endpoint { chroot, sasl: Some(login), ..Endpoint::default() };
-    Ok((api.ensemble(Some(own)).await?, endpoint))
+    Ok((api.ensemble_of_user(&user).await?, endpoint))
 }
 
 /// Whether every server accepts TLS. Without a status, the spec decides, so that a missing status

@@ -20,6 +20,7 @@ mod zones;
 
 mod backup_store;
 mod sites;
+mod tenants;
 
 mod backup;
 
@@ -64,6 +65,7 @@ pub use services::{
 };
 pub use sites::{Site, SiteState};
 pub use storage::{Claim, DataVolume, Storage, WhenScaled};
+pub use tenants::{Quota, Tenants};
 pub use tls::{
     CertManager, ClientAuth, ClientTls, IssuerRef, KeyType, QuorumTls, TLS_CONFIG_KEYS, Tls,
 };
@@ -241,6 +243,14 @@ pub use zones::{Zone, ZoneFailurePolicy, ZoneState};
         .message("the only voter cannot be fenced, because no server would be left to serve \
                   clients; set maintenance.stopped instead")
         .field_path(".maintenance.fenced"),
+    validation = Rule::new("!has(self.tenants) || has(self.auth) && has(self.auth.required) && self.auth.required && !('skipACL' in self.config) && !('zookeeper.skipACL' in self.config)")
+        .message("only ACLs keep tenants apart; set auth.required to true, and remove skipACL from \
+                  config")
+        .field_path(".tenants"),
+    validation = Rule::new("!has(self.tenants) || !has(self.tenants.quota) || 'enforceQuota' in self.config || 'zookeeper.enforceQuota' in self.config")
+        .message("the quota of tenants would have no effect; set enforceQuota to \"true\" in \
+                  config, which also enforces all older hard quotas")
+        .field_path(".tenants"),
     validation = Rule::new(TLS_CONFIG_RULE)
         .message("config has a TLS key that the operator derives from spec.tls; remove it (only \
                   protocols and cipher suites can be set beside spec.tls)")
@@ -372,6 +382,11 @@ pub struct ZabClusterSpec {
     /// Client authentication. If unset, clients need no credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<Auth>,
+
+    /// The namespaces whose ZabUsers may use this ensemble. If unset, only its own namespace may.
+    /// It needs `auth.required`. Changing it restarts no server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<Tenants>,
 
     /// Continuous archiving to a store, for a restore to any point in time. Changing it restarts no
     /// server, and removing it keeps the archive.

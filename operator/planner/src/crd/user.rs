@@ -9,6 +9,7 @@ use kube_derive::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::spec::Quota;
 use super::status::Binding;
 
 /// The desired credentials and chroot of one application.
@@ -59,6 +60,12 @@ use super::status::Binding;
         description = "Reason of the Ready condition"
     ),
     printcolumn(
+        name = "Quota-%",
+        type_ = "integer",
+        json_path = ".status.quota.usedPercent",
+        description = "Use of the quota in percent, rounded down to a multiple of 5"
+    ),
+    printcolumn(
         name = "Password-age",
         type_ = "date",
         json_path = ".status.passwordChangeTime",
@@ -88,11 +95,20 @@ use super::status::Binding;
         .message("rotation.nonce and rotation.intervalSeconds apply only to generated passwords; \
                   remove them, and change the password in passwordSecret to rotate it")
         .field_path(".rotation"),
+    validation = Rule::new("!self.cluster.contains('/') || !has(self.username) && !has(self.chroot) && !has(self.adopt) && !has(self.quota)")
+        .message("a user whose cluster names a namespace is a tenant, and cannot set username, \
+                  chroot, adopt or quota")
+        .field_path(".cluster"),
 )]
 pub struct ZabUserSpec {
-    /// Name of the ZabCluster, in the same namespace. Immutable.
-    #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message("cluster is immutable; create a new ZabUser for the other ZabCluster"))]
+    /// Name of the ZabCluster, in the same namespace. With `<namespace>/<name>`, the user is a
+    /// tenant of that ZabCluster, whose `spec.tenants` must allow this namespace. Immutable.
+    #[schemars(length(min = 1, max = 104))]
+    #[x_kube(
+        validation = Rule::new("self == oldSelf").message("cluster is immutable; create a new ZabUser for the other ZabCluster"),
+        validation = Rule::new("!self.contains('/') || self.matches('^[a-z0-9-]+/[a-z0-9-]+$')")
+            .message("cluster must be the name of a ZabCluster, or <namespace>/<name>"),
+    )]
     pub cluster: String,
 
     /// Name that the application authenticates with. ACLs refer to it as `user:<username>`.
@@ -116,6 +132,10 @@ pub struct ZabUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt: Option<bool>,
 
+    /// Hard limits on the chroot. The ZabCluster needs `enforceQuota` in `spec.config`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quota>,
+
     /// Secret with the password. If unset, the operator generates one. Changing the password in
     /// that Secret rotates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -130,8 +150,8 @@ pub struct ZabUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<UserCertificate>,
 
-    /// Additional metadata of the connection Secret, for example for a tool that copies the Secret
-    /// to other namespaces.
+    /// Additional metadata of the connection Secret, for example for a tool that restarts pods when
+    /// the Secret changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
 
@@ -139,6 +159,15 @@ pub struct ZabUserSpec {
     /// deleted. The DeletionProtected condition says whether the policy for that is installed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_protection: Option<bool>,
+}
+
+/// Splits the `spec.cluster` of a tenant into the namespace and the name of its ZabCluster. Returns
+/// `None` for any other text. The parts become paths of requests, so this repeats the CRD's rule.
+pub fn tenant_target(cluster: &str) -> Option<(&str, &str)> {
+    let is_name = |text: &str| {
+        !text.is_empty() && text.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    };
+    cluster.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name))
 }
 
 /// A client certificate. It is renewed when a third of its lifetime is left.
@@ -200,6 +229,28 @@ pub struct Rotation {
     pub overlap_seconds: Option<i64>,
 }
 
+/// A quota and its use. The users of one tenant namespace share a quota. Each percentage is rounded
+/// down to a multiple of 5.
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QuotaStatus {
+    /// Limit on the number of znodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub znodes: Option<i64>,
+    /// Limit on the size of their data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<i64>,
+    /// Use of the limit on znodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub znodes_percent: Option<i64>,
+    /// Use of the limit on bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_percent: Option<i64>,
+    /// The higher of the two percentages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used_percent: Option<i64>,
+}
+
 /// The state of the user, as last observed by the operator. Updated only when it changes.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(crates(kube_core = "::kube_core"))]
@@ -227,6 +278,9 @@ pub struct ZabUserStatus {
     /// When the certificate in the connection Secret expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_expiry_time: Option<Time>,
+    /// The quota that applies to the user, and its use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<QuotaStatus>,
     /// Conditions of the user.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

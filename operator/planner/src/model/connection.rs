@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::crd::spec::ClientTlsMode;
 use crate::crd::status::ConnectionStatus;
+use crate::crd::user::tenant_target;
 use crate::crd::{ZabCluster, ZabClusterStatus, ZabObserverPool, ZabUser};
 use crate::model::desired::Desired;
 use crate::model::pool::DesiredPool;
@@ -163,7 +164,8 @@ pub fn pool_secret(pool: &ZabObserverPool) -> ObjectMeta {
 /// Returns the metadata of a user's connection Secret. Its suffix differs from that of an
 /// ensemble's, because a user may have the name of its ensemble.
 pub fn user_secret(user: &ZabUser) -> ObjectMeta {
-    let mut labels = names::labels(&user.spec.cluster);
+    let cluster = &user.spec.cluster;
+    let mut labels = names::labels(tenant_target(cluster).map_or(cluster, |(_, name)| name));
     labels.insert(USER_LABEL.to_owned(), user.name_any());
     let mut template = user.spec.secret_template.clone().unwrap_or_default();
     template.labels.retain(|key, _| !key.starts_with(names::DOMAIN) && !labels.contains_key(key));

@@ -100,7 +100,18 @@ pub fn plan(
         settings.peers_from.get_or_insert_default();
         (settings.client_from, settings.metrics_from) = (Some(Vec::new()), Some(Vec::new()));
     }
-    change(render(desired, &settings, spec.backup.is_some(), operator_namespace), own, live)
+    let mut policy = render(desired, &settings, spec.backup.is_some(), operator_namespace);
+    // Without `clientFrom`, either every client is admitted, or the user's own policy decides.
+    let lists_clients = spec.network_policy.as_ref().is_some_and(|it| it.client_from.is_some());
+    if let Some(tenants) = spec.tenants.as_ref().filter(|_| lists_clients) {
+        let rule = json!({
+            "ports": ([ports::CLIENT, LINKERD_PORT, ISTIO_AMBIENT_PORT].map(tcp)),
+            "from": [{ "namespaceSelector": tenants.namespace_selector }],
+        });
+        let rules = policy.spec.get_or_insert_default().ingress.get_or_insert_default();
+        rules.push(serde_json::from_value(rule).expect("the JSON has the fields of a rule"));
+    }
+    change(policy, own, live)
 }
 
 /// Whether the client port and the metrics port of the operator's policy are closed to others.

@@ -2,9 +2,11 @@
 
 use kube_core::ResourceExt;
 
-use super::acl::{SYSTEM, is_within};
+use super::acl::{SYSTEM, TENANTS, is_within, parent};
+use super::quota::Amount;
 use super::reasons::{Problem, UserReason};
 use crate::crd::ZabUser;
+use crate::crd::user::tenant_target;
 
 /// The parent of the default chroots. Protecting a chroot restricts its parent, and restricting the
 /// root would affect the ensemble's other clients.
@@ -14,6 +16,13 @@ const DEFAULT_PARENT: &str = "/apps";
 const OVERLAP_DEFAULT_S: i64 = 86_400;
 /// The name that servers give the superuser, whatever its login is.
 const SUPERUSER: &str = "super";
+/// The start of a tenant's username. The CRD lets no other username start like this.
+const TENANT_PREFIX: char = '_';
+
+/// Whether `username` is that of a tenant.
+pub fn is_tenant(username: &str) -> bool {
+    username.starts_with(TENANT_PREFIX)
+}
 
 /// A `ZabUser` with all defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,33 +43,59 @@ pub struct Account {
     pub interval_s: Option<i64>,
     /// How long the previous password stays valid.
     pub overlap_s: i64,
+    /// The hard limits on [`Self::quota_path`].
+    pub quota: Option<Amount>,
+    /// The most chroots that the namespace of a tenant may have.
+    pub chroots_max: Option<usize>,
 }
 
 impl Account {
     /// Applies the defaults to `user`.
     pub fn read(user: &ZabUser) -> Self {
         let spec = &user.spec;
-        let username = spec.username.clone().unwrap_or_else(|| user.name_any());
+        let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
+        let (username, chroot) = if tenant_target(&spec.cluster).is_some() {
+            // The name of a namespace has no dot, so no two tenants get the same username.
+            (format!("{TENANT_PREFIX}{namespace}.{name}"), format!("{TENANTS}/{namespace}/{name}"))
+        } else {
+            let username = spec.username.clone().unwrap_or_else(|| name.clone());
+            let default = format!("{DEFAULT_PARENT}/{username}");
+            (username, spec.chroot.clone().unwrap_or(default))
+        };
         let rotation = spec.rotation.clone().unwrap_or_default();
         Self {
-            name: user.name_any(),
+            name,
             uid: user.uid().unwrap_or_default(),
-            chroot: spec.chroot.clone().unwrap_or_else(|| format!("{DEFAULT_PARENT}/{username}")),
+            chroot,
             username,
             adopts: spec.adopt == Some(true),
             nonce: rotation.nonce.unwrap_or_default(),
             interval_s: rotation.interval_seconds,
             overlap_s: rotation.overlap_seconds.unwrap_or(OVERLAP_DEFAULT_S),
+            quota: spec.quota.as_ref().map(Amount::of),
+            chroots_max: None,
         }
+    }
+
+    /// Whether the user is a tenant.
+    pub fn is_tenant(&self) -> bool {
+        is_tenant(&self.username)
+    }
+
+    /// Returns the znode that has the user's quota. The tenants of a namespace share one, so that
+    /// more users do not get more space.
+    pub fn quota_path(&self) -> &str {
+        if self.is_tenant() { parent(&self.chroot) } else { &self.chroot }
     }
 
     /// Checks the account alone. This repeats the CRD's rules, because the values become paths.
     fn validate(&self, superuser: Option<&str>) -> Result<(), Problem> {
         let Self { username, chroot, .. } = self;
         let invalid = |message: String| Err(Problem::new(UserReason::InvalidSpec, message));
-        if !is_plain_name(username) {
+        if !is_plain_name(username) || self.is_tenant() {
             return invalid(format!(
-                "The username {username:?} must consist of letters, digits, '.', '_' and '-'."
+                "The username {username:?} must consist of letters, digits, '.', '_' and '-', and \
+                 must not start with '.' or '_'."
             ));
         }
         if username == SUPERUSER || Some(username.as_str()) == superuser {
@@ -79,7 +114,7 @@ impl Account {
         Ok(())
     }
 
-    fn conflict(&self, other: &Self) -> Option<Problem> {
+    pub(super) fn conflict(&self, other: &Self) -> Option<Problem> {
         if self.username == other.username {
             let message = format!(
                 "ZabUser {} already has the username {}. Recreate this ZabUser with another \
@@ -106,8 +141,8 @@ fn is_plain_name(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('.') && name.chars().all(is_allowed)
 }
 
-/// Returns the account of each of `users`, or the reason for refusing it. `superuser` is the login
-/// of the superuser, if it is not `super`.
+/// Returns the account of each of the owner's `users`, or the reason for refusing it. `superuser`
+/// is the login of the superuser, if it is not `super`.
 ///
 /// Of two users that conflict, the one that already has credentials wins, and otherwise the older.
 pub fn admit(users: &[ZabUser], superuser: Option<&str>) -> Vec<Result<Account, Problem>> {

@@ -10,9 +10,11 @@ pub const SYSTEM: &str = "/zookeeper";
 pub const QUOTAS: &str = "/zookeeper/quota";
 /// The parent of the stored users. Servers let only the superuser read or change it.
 pub const USERS: &str = "/zookeeper/users";
+/// The parent of the tenants' namespaces, each of which has its chroots as children.
+pub const TENANTS: &str = "/zab-tenants";
 
 // The permission bits of the client protocol.
-const READ: i32 = 1;
+pub(super) const READ: i32 = 1;
 const WRITE: i32 = 2;
 const CREATE: i32 = 4;
 const DELETE: i32 = 8;
@@ -58,7 +60,7 @@ pub fn read_only_subtree() -> Acl {
     vec![entry("world", "anyone", READ), entry(INHERIT, "", 0)]
 }
 
-/// Returns the ACL of stored users, which protects them on older servers too.
+/// Returns the ACL of stored users, and of the znodes that would show a tenant the other tenants.
 pub fn superuser_only() -> Acl {
     vec![entry("world", "anyone", 0)]
 }

@@ -28,14 +28,42 @@ string_enum! {
         PasswordSecretInvalid,
         /// The `ZabCluster` is paused.
         Paused,
+        /// The servers do not enforce `spec.quota`, but they accept the password.
+        QuotaNotEnforced,
         /// A Secret that belongs to something else has the name of the connection Secret.
         SecretTaken,
         /// A server does not support stored users.
         ServerTooOld,
         /// A request to the ensemble or to the API server failed.
         StepFailed,
+        /// The tenant's `ZabCluster` does not exist, or does not allow its namespace.
+        TenantNotAllowed,
+        /// The tenant's ensemble takes no new tenants now.
+        TenantsNotReady,
+        /// The tenant's namespace, or the ensemble, has as many chroots as it may have.
+        TooManyChroots,
         /// Another user has the same username.
         UsernameConflict,
+    }
+}
+
+string_enum! {
+    /// The reason of a `ZabCluster`'s condition `TenantsAllowed`.
+    TenantsReason {
+        /// The ensemble takes tenants from the selected namespaces.
+        Allowed,
+        /// The operator has no session with the ensemble.
+        EnsembleUnavailable,
+        /// The operator failed to list the namespaces or the users.
+        ListFailed,
+        /// The operator watches only some namespaces.
+        NamespacesNotWatched,
+        /// Tenants could use znodes outside their chroots.
+        OpenZnodes,
+        /// The spec does not make the servers enforce ACLs or the quota.
+        UnsafeSettings,
+        /// A server still runs with settings that do not enforce them.
+        WaitingForRestart,
     }
 }
 

@@ -23,6 +23,10 @@ pub struct Record {
     /// Whether the quotas that existed before authentication was required have been protected.
     #[serde(rename = "quotasProtected")]
     pub are_quotas_protected: bool,
+    /// `spec.tenants.acceptOpenZnodes` of the search that found no open znode. The search is not
+    /// repeated while tenants stay on, so a znode that is opened later locks nobody out.
+    #[serde(rename = "checkedForTenants", skip_serializing_if = "Option::is_none")]
+    pub checked_for_tenants: Option<bool>,
 }
 
 /// The owner of a chroot.

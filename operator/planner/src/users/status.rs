@@ -1,12 +1,13 @@
-//! Builds the status and the events of a `ZabUser`.
+//! Builds the status and the events of a `ZabUser`, and its ensemble's condition for tenants.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::account::Account;
-use super::reasons::{AccessEvent, Problem, UserReason};
+use super::reasons::{AccessEvent, Problem, TenantsReason, UserReason};
 use crate::crd::status::Binding;
-use crate::crd::{ZabUser, ZabUserStatus};
+use crate::crd::user::QuotaStatus;
+use crate::crd::{ZabCluster, ZabUser, ZabUserStatus};
 use crate::events::{Event, EventType};
 use crate::model::connection;
 use crate::model::reasons::ConditionType;
@@ -14,6 +15,10 @@ use crate::status::{deletion_protection, merge};
 
 /// The condition type that every user has.
 const READY: &str = "Ready";
+/// The condition type of a `ZabCluster` that has `spec.tenants`.
+pub const TENANTS_ALLOWED: &str = "TenantsAllowed";
+/// The field manager of that condition. Its apply leaves the other controllers' fields alone.
+pub const TENANTS_MANAGER: &str = "zab-operator-tenants";
 
 /// The credentials that a reconcile has confirmed. Times are in seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +29,8 @@ pub struct Credentials {
     pub previous_expiry_time_s: Option<i64>,
     /// When the certificate expires, if the Secret has one.
     pub certificate_expiry_time_s: Option<i64>,
+    /// The quota that applies to the user.
+    pub quota: Option<QuotaStatus>,
 }
 
 /// Returns the status of `user` without the conditions that other controllers have added.
@@ -56,26 +63,19 @@ pub fn status(
     let Account { username, chroot, .. } = Account::read(user);
     let secret = connection::user_secret(user).name.unwrap_or_default();
     let mut status = recorded(user);
-    let (value, reason, message) = match problem {
-        Some(problem) => ("False", problem.reason, problem.message.clone()),
+    let (reason, message) = match problem {
+        Some(problem) => (problem.reason, problem.message.clone()),
         None => {
             let message =
                 format!("Secret {secret} has the credentials of {username} for {chroot}.");
-            ("True", UserReason::Provisioned, message)
+            (UserReason::Provisioned, message)
         }
     };
     let protection = Vec::from_iter(is_protected.map(deletion_protection::finding));
     let generation = user.metadata.generation.unwrap_or_default();
     let protection = merge(&status.conditions, protection, generation, now);
-    let unchanged = status.conditions.iter().find(|old| old.type_ == READY && old.status == value);
-    status.conditions = vec![Condition {
-        type_: READY.to_owned(),
-        status: value.to_owned(),
-        reason: reason.to_string(),
-        message,
-        last_transition_time: unchanged.map_or(Time(now), |old| old.last_transition_time.clone()),
-        observed_generation: user.metadata.generation,
-    }];
+    let ready = (READY, problem.is_none(), reason.as_str(), message);
+    status.conditions = vec![condition(ready, &status.conditions, user.metadata.generation, now)];
     status.conditions.extend(protection);
     if let Some(credentials) = credentials {
         let time = |time_s| Timestamp::from_second(time_s).ok().map(Time);
@@ -83,12 +83,43 @@ pub fn status(
         status.password_change_time = time(credentials.change_time_s);
         status.previous_password_expiry_time = credentials.previous_expiry_time_s.and_then(time);
         status.certificate_expiry_time = credentials.certificate_expiry_time_s.and_then(time);
+        status.quota = credentials.quota;
     }
+    status.quota.take_if(|_| reason == UserReason::TenantNotAllowed);
     // A binding must never lead an application to a Secret that belongs to something else.
     status.binding.take_if(|_| reason == UserReason::SecretTaken);
     status.observed_generation = user.metadata.generation;
     (status.username, status.chroot) = (Some(username), Some(chroot));
     status
+}
+
+/// Returns the condition `TenantsAllowed` of `cluster`.
+pub fn tenants_allowed(
+    cluster: &ZabCluster,
+    (reason, message): (TenantsReason, String),
+    now: Timestamp,
+) -> Condition {
+    let recorded = cluster.status.as_ref().map(|it| it.conditions.as_slice()).unwrap_or_default();
+    let allowed = (TENANTS_ALLOWED, reason == TenantsReason::Allowed, reason.as_str(), message);
+    condition(allowed, recorded, cluster.metadata.generation, now)
+}
+
+fn condition(
+    (type_, is_true, reason, message): (&str, bool, &str, String),
+    recorded: &[Condition],
+    observed_generation: Option<i64>,
+    now: Timestamp,
+) -> Condition {
+    let status = if is_true { "True" } else { "False" };
+    let unchanged = recorded.iter().find(|old| old.type_ == type_ && old.status == status);
+    Condition {
+        type_: type_.to_owned(),
+        status: status.to_owned(),
+        reason: reason.to_owned(),
+        message,
+        last_transition_time: unchanged.map_or(Time(now), |old| old.last_transition_time.clone()),
+        observed_generation,
+    }
 }
 
 /// Returns the events for a change of a user's status.

@@ -6,10 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::account::Account;
-use super::acl::{self, Acl, QUOTAS, ROOT, Restriction, SYSTEM, ancestors, is_within, parent};
+use super::account::{self, Account};
+use super::acl::{
+    self, Acl, QUOTAS, ROOT, Restriction, SYSTEM, TENANTS, ancestors, is_within, parent,
+};
+use super::quota::{Amount, StoredQuota};
 use super::reasons::{Problem, UserReason};
 use super::record::{Owner, Record};
+
+/// The most chroots of all tenants together. With the longest names, the record then still fits
+/// into a request of the default `jute.maxbuffer`, and has room for the owner's users.
+const TENANT_CHROOTS_MAX: usize = 2000;
 
 /// An observed znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +44,8 @@ pub struct Tree {
     pub top_level: BTreeSet<String>,
     /// Those of [`Tree::unproven_chroots`] in which no znode grants anything to another client.
     pub private_subtrees: BTreeSet<String>,
+    /// The quotas that exist on the [paths](Account::quota_path) of the accounts.
+    pub quotas: BTreeMap<String, StoredQuota>,
 }
 
 /// One change to the tree.
@@ -52,6 +61,8 @@ pub enum Step {
     /// Replace the ACL of every znode at and below `path`, from the top down. Then replace the
     /// record.
     SetAclOfSubtree { path: String, acl: Acl, record: Record },
+    /// Replace or remove the quota on `path`. New znodes below `/zookeeper/quota` get the `acl`.
+    SetQuota { path: String, limits: Option<Amount>, acl: Acl },
 }
 
 impl Step {
@@ -61,6 +72,7 @@ impl Step {
             Self::Record(_) => None,
             Self::Create { path, .. }
             | Self::SetAcl { path, .. }
+            | Self::SetQuota { path, .. }
             | Self::SetAclOfSubtree { path, .. } => Some(path),
         }
     }
@@ -81,6 +93,7 @@ pub fn next_step(accounts: &[&Account], is_auth_required: bool, tree: &Tree) -> 
     correct_owners(tree)
         .or_else(|| restrict(&accepted, is_auth_required, tree))
         .or_else(|| protect_quotas(is_auth_required, tree))
+        .or_else(|| accepted.iter().find_map(|account| provide_quota(account, tree)))
         .or_else(|| accepted.iter().find_map(|account| provide_chroot(account, tree)))
 }
 
@@ -96,6 +109,9 @@ pub fn refusal(account: &Account, tree: &Tree) -> Option<Problem> {
     }
     if account.adopts || tree.owner(chroot) == Some(&account.username) {
         return None;
+    }
+    if let Some(problem) = too_many_chroots(account, tree) {
+        return Some(problem);
     }
     let adopt = format!(
         "Use another chroot, or set spec.adopt to true, which replaces the ACL of every znode at \
@@ -130,7 +146,43 @@ pub fn refusal(account: &Account, tree: &Tree) -> Option<Problem> {
     ))
 }
 
+fn too_many_chroots(account: &Account, tree: &Tree) -> Option<Problem> {
+    let (limit, chroots) = (account.chroots_max?, &tree.record.chroots);
+    let others_below = |top: &str| {
+        // '0' is the character after '/'.
+        let below = chroots.range(format!("{top}/")..format!("{top}0"));
+        below.filter(|(path, _)| **path != account.chroot).count()
+    };
+    let used = tree.quotas.get(account.quota_path()).and_then(|it| it.used.znodes);
+    let message = if others_below(parent(&account.chroot)) >= limit {
+        format!(
+            "This namespace may have {limit} chroots, including those of deleted users. Reuse the \
+             name of a deleted ZabUser, or ask the ensemble's owner to delete a chroot or to raise \
+             spec.tenants.maxChroots."
+        )
+    } else if used
+        .zip(account.quota.and_then(|it| it.znodes))
+        .is_some_and(|(used, max)| used >= max)
+    {
+        "The namespace's quota has no znode left for another chroot. Delete znodes, or ask the \
+         ensemble's owner to raise spec.tenants.quota."
+            .to_owned()
+    } else if others_below(TENANTS) >= TENANT_CHROOTS_MAX {
+        "The ensemble has no room for another chroot. Ask its owner to delete one.".to_owned()
+    } else {
+        return None;
+    };
+    Some(Problem::new(UserReason::TooManyChroots, message))
+}
+
 impl Tree {
+    /// Whether the plan depends on the ACL of the znode at `path` that `czxid` has created. A
+    /// tenant can give its chroot an ACL that is too large to read.
+    pub fn needs_acl(&self, path: &str, czxid: i64) -> bool {
+        let owner = self.record.chroots.get(path);
+        !owner.is_some_and(|it| account::is_tenant(&it.username) && it.czxid == Some(czxid))
+    }
+
     /// Whether [`refusal`] needs [`Self::top_level`] for `account`. The list can be long.
     pub fn needs_top_level(&self, account: &Account) -> bool {
         parent(&account.chroot) == ROOT && !account.adopts && self.owner(&account.chroot).is_none()
@@ -241,6 +293,24 @@ fn protect_quotas(is_auth_required: bool, tree: &Tree) -> Option<Step> {
     })
 }
 
+/// Sets the quota before the chroot exists. A quota that an administrator has set stays, unless the
+/// account has one.
+fn provide_quota(account: &Account, tree: &Tree) -> Option<Step> {
+    let (path, limits) = (account.quota_path(), account.quota);
+    let stored = tree.quotas.get(path).filter(|it| it.is_managed);
+    let is_counted = stored.is_none_or(|it| it.used.znodes.is_some());
+    (stored.map(|it| it.limits) != limits || !is_counted).then(|| Step::SetQuota {
+        path: path.to_owned(),
+        limits,
+        acl: parent_acl(account),
+    })
+}
+
+/// Returns the ACL of the znodes that the operator creates above the chroot and for the quota.
+fn parent_acl(account: &Account) -> Acl {
+    if account.is_tenant() { acl::superuser_only() } else { acl::read_only() }
+}
+
 /// Creates or adopts the chroot. The ACL of a chroot that the user already has is left alone,
 /// because its owner may have shared it.
 fn provide_chroot(account: &Account, tree: &Tree) -> Option<Step> {
@@ -250,7 +320,7 @@ fn provide_chroot(account: &Account, tree: &Tree) -> Option<Step> {
     }
     let mut record = tree.record.clone();
     if let Some(missing) = ancestors(chroot).find(|path| !tree.znodes.contains_key(*path)) {
-        return Some(Step::Create { path: missing.to_owned(), acl: acl::read_only(), record });
+        return Some(Step::Create { path: missing.to_owned(), acl: parent_acl(account), record });
     }
     let czxid = tree.znodes.get(chroot).map(|znode| znode.czxid);
     record.chroots.retain(|path, _| !is_within(path, chroot));

@@ -111,6 +111,24 @@ fn selectors_restrict_their_ports_and_always_admit_the_operator() {
 }
 
 #[test]
+fn tenants_change_only_a_policy_that_lists_its_clients() {
+    let tenants = json!({ "namespaceSelector": { "matchLabels": { "tenant": "true" } } });
+    let rules = |policy: Value| {
+        let with = created(json!({ "networkPolicy": policy, "tenants": tenants }));
+        let without = created(json!({ "networkPolicy": policy }));
+        let [with, without] = [with, without].map(|it| it.spec.unwrap().ingress.unwrap());
+        assert_eq!(with[..without.len()], without);
+        json!(with[without.len()..])
+    };
+    assert_eq!([Value::Null, json!({ "metricsFrom": [] })].map(rules), [json!([]), json!([])]);
+    let added = rules(json!({ "clientFrom": [] }));
+    assert_eq!(
+        (&added[0]["from"], &added[0]["ports"][0]["port"]),
+        (&json!([tenants]), &json!(2181))
+    );
+}
+
+#[test]
 fn default_policy_never_undoes_a_policy_of_the_user() {
     let own = created(json!({}));
     let spec = json!({ "pods": { "labels": { "team": "a" } } });

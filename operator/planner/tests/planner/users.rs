@@ -1,7 +1,7 @@
 //! Tests the decisions about users: admission, passwords, the tree and the CRD's rules.
 
 use kube_cel::Validator;
-use planner::crd::{ZabUser, user_definition};
+use planner::crd::{ZabCluster, ZabUser, definition, user_definition};
 use planner::observed::certificates::Validity;
 use planner::users::account::{Account, admit};
 use planner::users::acl::{self, AclEntry};
@@ -9,7 +9,7 @@ use planner::users::certificate::CertificateRequest;
 use planner::users::password::{
     ACCEPTED_MAX, PasswordId, PasswordSource, accepted, choose, has_property_reference,
 };
-use planner::users::reasons::{AccessEvent, UserReason};
+use planner::users::reasons::{AccessEvent, TenantsReason, UserReason};
 use planner::users::status::events;
 use planner::users::tree::{Step, Tree, Znode, next_step, refusal};
 use proptest::prelude::*;
@@ -166,6 +166,7 @@ fn converge(tree: &mut Tree, accounts: &[&Account], is_auth_required: bool) {
                 add(tree, &path, acl);
                 tree.record = record;
             }
+            Some(Step::SetQuota { .. }) => panic!("no account has a quota"),
             Some(Step::SetAclOfSubtree { path, acl, record }) => {
                 let below = tree.znodes.iter_mut().filter(|it| acl::is_within(it.0, &path));
                 below.for_each(|(_, znode)| znode.acl.clone_from(&acl));
@@ -258,10 +259,54 @@ fn crd_rejects_reserved_chroots_changed_identities_and_rotation_of_given_passwor
 }
 
 #[test]
+fn crds_reject_tenants_that_could_not_be_kept_apart() {
+    let check = |definition: Value, object: Value| {
+        let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        Validator::new().validate(schema, &object, None).err().map(|it| it.to_string())
+    };
+    let expect = |error: Option<String>, part: &str| match error {
+        Some(error) => assert!(!part.is_empty() && error.contains(part), "{error}"),
+        None => assert_eq!(part, ""),
+    };
+    for (cluster, spec, expected) in [
+        ("a/b", json!({ "rotation": { "nonce": "1" } }), ""),
+        ("a/b", json!({ "adopt": true }), "is a tenant"),
+        ("a/b", json!({ "quota": { "znodes": 1 } }), "is a tenant"),
+        ("a/../b", json!({}), "<namespace>/<name>"),
+    ] {
+        let mut user = json!(user("a", spec));
+        user["spec"]["cluster"] = json!(cluster);
+        expect(check(json!(user_definition()), user), expected);
+    }
+    for (pointer, value, expected) in [
+        ("/replicas", json!(3), ""),
+        ("/auth/required", json!(false), "set auth.required"),
+        ("/config", json!({ "enforceQuota": "true", "skipACL": "yes" }), "remove skipACL"),
+        ("/config", json!({}), "set enforceQuota"),
+        ("/tenants/namespaceSelector", json!({}), "needs matchLabels"),
+        (
+            "/tenants/namespaceSelector",
+            json!({ "matchExpressions": [{ "key": "a", "operator": "In" }] }),
+            "need values",
+        ),
+    ] {
+        let selector = json!({ "matchLabels": { "a": "b" } });
+        let mut spec = json!({
+            "replicas": 3, "auth": { "required": true }, "config": { "enforceQuota": "true" },
+            "tenants": { "namespaceSelector": selector, "quota": { "bytes": 1000 } },
+        });
+        *spec.pointer_mut(pointer).unwrap() = value;
+        let cluster = ZabCluster::new("x", serde_json::from_value(spec).unwrap());
+        expect(check(json!(definition()), json!(cluster)), expected);
+    }
+}
+
+#[test]
 fn reference_lists_every_reason_and_event() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/zabuser.md");
     let page = std::fs::read_to_string(path).unwrap();
     let reasons = UserReason::ALL.iter().map(|it| it.as_str());
+    let reasons = reasons.chain(TenantsReason::ALL.iter().map(|it| it.as_str()));
     for name in reasons.chain(AccessEvent::ALL.iter().map(|it| it.as_str())) {
         assert!(page.contains(&format!("\n| `{name}` |")), "{name} is not documented");
     }

@@ -17,13 +17,14 @@ use kube::{Client, Config};
 use planner::backups::archive_status::FIELD_MANAGER as BACKUP_MANAGER;
 use planner::backups::reasons::BACKUP_READY;
 use planner::names::ports;
+use planner::users::status::TENANTS_MANAGER;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use zab_operator::api_server;
 use zab_operator::lease::{Election, Guard};
 
-/// The namespace of all objects.
+/// The namespace of the ensembles.
 pub(crate) const NAMESPACE: &str = "ns";
 
 /// A handle to an in-memory API server. Cheap to clone.
@@ -70,6 +71,11 @@ impl FakeApiServer {
     /// Creates or overwrites an object, bypassing the request log.
     pub(crate) fn create(&self, path: &str, object: Value) {
         self.state().put(path, object);
+    }
+
+    /// Removes an object, bypassing the request log.
+    pub(crate) fn remove(&self, path: &str) {
+        self.state().objects.remove(path);
     }
 
     /// Returns a stored object, or null.
@@ -127,7 +133,7 @@ impl Store {
         let uid =
             live.map_or(json!(format!("uid-{}", self.version)), |it| it["metadata"]["uid"].clone());
         let metadata = &mut object["metadata"];
-        metadata["namespace"] = json!(NAMESPACE);
+        metadata["namespace"] = json!(path.split('/').skip_while(|it| *it != "namespaces").nth(1));
         metadata["name"] = json!(path.rsplit('/').next());
         metadata["uid"] = uid;
         metadata["resourceVersion"] = json!(self.version.to_string());
@@ -192,7 +198,8 @@ impl Store {
                 .any(|field| !named(field).is_null() && named(field) != live["metadata"][field])
         };
         match (method, depth, live) {
-            ("GET", 3, _) => (200, self.list(path, query)),
+            ("GET", 0, _) if path.ends_with("/zabusers") => (200, self.list(path, query)),
+            ("GET", 1 | 3, _) => (200, self.list(path, query)),
             ("GET", _, Some(live)) => (200, live),
             ("POST", 3, _) => {
                 let name = match &body["metadata"]["name"] {
@@ -213,7 +220,13 @@ impl Store {
             ("PUT", _, Some(_)) => (200, self.put(&object_path, body)),
             ("PATCH", 5, Some(mut live)) if kind == "application/apply-patch+yaml" => {
                 let is_backup_part = query.contains(BACKUP_MANAGER) && live["kind"] == "ZabCluster";
-                apply_status(&mut live, &body, is_backup_part);
+                if query.contains(TENANTS_MANAGER) {
+                    // The tests of tenants run no other controller that writes conditions.
+                    let own = body["status"]["conditions"].as_array().cloned();
+                    live["status"]["conditions"] = json!(own.unwrap_or_default());
+                } else {
+                    apply_status(&mut live, &body, is_backup_part);
+                }
                 (200, self.put(&object_path, live))
             }
             ("PATCH", _, live) => {
@@ -242,7 +255,12 @@ impl Store {
             };
             object["metadata"]["labels"][label.replace("%2F", "/")] == value
         };
-        let here = self.objects.iter().filter(|(name, _)| name.rsplit_once('/').unwrap().0 == path);
+        let (group, kind) = path.rsplit_once('/').unwrap();
+        let here = self.objects.iter().filter(|(name, _)| {
+            // A list without a namespace has the objects of all.
+            let parent = name.rsplit_once('/').unwrap().0;
+            parent.starts_with(&format!("{group}/")) && parent.ends_with(&format!("/{kind}"))
+        });
         let items: Vec<&Value> = here.map(|(_, object)| object).filter(selected).collect();
         json!({ "metadata": { "resourceVersion": self.version.to_string() }, "items": items })
     }

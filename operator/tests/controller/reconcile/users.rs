@@ -13,12 +13,12 @@ use super::users_fixture::{CLUSTER, Fixture, POD, SECRETS, USERS};
 
 const KEPT: &str = "/api/v1/namespaces/ns/secrets/x-user-passwords";
 
-async fn create(client: &Client, path: &str) -> client::Result<String> {
+pub(crate) async fn create(client: &Client, path: &str) -> client::Result<String> {
     client.create(path, b"data", &[Acl::OPEN], CreateMode::Persistent).await
 }
 
 #[track_caller]
-fn assert_denied<T: Debug>(result: client::Result<T>) {
+pub(crate) fn assert_denied<T: Debug>(result: client::Result<T>) {
     assert_eq!(result.unwrap_err(), Error::Zookeeper(ErrorCode::NoAuth));
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use client::{Client, Config, Options, Tls};
+use client::{Client, Config, Events, Options, Tls};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
@@ -169,8 +169,12 @@ impl Fixture {
 
     /// Returns the value of `key` in the Secret `name`, if both exist.
     pub(crate) fn entry(&self, name: &str, key: &str) -> Option<String> {
-        let secret: Secret =
-            serde_json::from_value(self.api_server.get(&format!("{SECRETS}/{name}"))).ok()?;
+        self.entry_at(&format!("{SECRETS}/{name}"), key)
+    }
+
+    /// Like [`Self::entry`], for the Secret at `path`.
+    pub(crate) fn entry_at(&self, path: &str, key: &str) -> Option<String> {
+        let secret: Secret = serde_json::from_value(self.api_server.get(path)).ok()?;
         Some(String::from_utf8(secret.data?.remove(key)?.0).unwrap())
     }
 
@@ -179,8 +183,14 @@ impl Fixture {
     }
 
     pub(crate) async fn connect(&self, options: Options) -> client::Result<Client> {
-        let config = Config::new(&format!("{}:2181", self.ip));
-        Ok(Client::connect_with(config, options).await?.0)
+        Ok(self.connect_with_events(options).await?.0)
+    }
+
+    pub(crate) async fn connect_with_events(
+        &self,
+        options: Options,
+    ) -> client::Result<(Client, Events)> {
+        Client::connect_with(Config::new(&format!("{}:2181", self.ip)), options).await
     }
 
     /// Whether the server accepts this password by SASL.

@@ -9,7 +9,7 @@ use planner::backups::reasons::BackupReason;
 use planner::crd::ZabClusterStatus;
 use planner::crd::status::RolloutStatus;
 use planner::model::reasons::{ConditionType, EventReason, Reason};
-use planner::users::reasons::UserReason;
+use planner::users::reasons::{TenantsReason, UserReason};
 use serde_json::json;
 use zab_operator::metrics::Metrics;
 
@@ -20,6 +20,7 @@ pub(crate) fn today() -> BTreeSet<String> {
     names.extend(ConditionType::ALL.iter().map(|name| format!("condition {name}")));
     names.extend(Reason::ALL.iter().map(|name| format!("reason {name}")));
     names.extend(UserReason::ALL.iter().map(|name| format!("user-reason {name}")));
+    names.extend(TenantsReason::ALL.iter().map(|name| format!("tenants-reason {name}")));
     names.extend(BackupReason::ALL.iter().map(|name| format!("backup-reason {name}")));
     names.extend(EventReason::all().iter().map(|name| format!("event {name}")));
 

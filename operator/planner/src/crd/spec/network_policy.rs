@@ -3,6 +3,7 @@
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 /// Settings of the NetworkPolicy `<name>-servers`. An ensemble that already runs without it gets it
 /// only once `spec.tls` or `spec.networkPolicy` is set.
@@ -29,26 +30,32 @@ pub struct NetworkPolicySettings {
     pub peers_from: Option<Vec<NetworkPolicyPeer>>,
 }
 
-/// Returns the schema of a `from` list, without the long upstream descriptions. It names every
-/// field, so that the API server rejects a misspelled selector, which would admit more pods.
-fn peers(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-    use serde_json::json;
-    let text = |description: &str| json!({ "type": "string", "description": description });
-    let texts = |description: &str| json!({ "type": "array", "description": description, "items": { "type": "string" } });
-    let object = |description: &str, required: &[&str], properties| {
-        let mut schema =
-            json!({ "type": "object", "description": description, "properties": properties });
-        if !required.is_empty() {
-            schema["required"] = json!(required);
-        }
-        schema
-    };
+fn text(description: &str) -> Value {
+    json!({ "type": "string", "description": description })
+}
+
+fn texts(description: &str) -> Value {
+    json!({ "type": "array", "description": description, "items": { "type": "string" } })
+}
+
+fn object(description: &str, required: &[&str], properties: &Value) -> Value {
+    let mut schema =
+        json!({ "type": "object", "description": description, "properties": properties });
+    if !required.is_empty() {
+        schema["required"] = json!(required);
+    }
+    schema
+}
+
+/// Returns the schema of a label selector, without the long upstream descriptions. It names every
+/// field, so that the API server rejects a misspelled selector, which would select more.
+pub(super) fn label_selector(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     let requirement = json!({
         "key": text("Name of the label."),
         "operator": text("`In`, `NotIn`, `Exists` or `DoesNotExist`."),
         "values": texts("Values for `In` and `NotIn`."),
     });
-    let selector = json!({
+    schemars::json_schema!({ "type": "object", "properties": {
         "matchLabels": {
             "type": "object",
             "description": "Labels that must all be present.",
@@ -57,15 +64,20 @@ fn peers(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
         "matchExpressions": {
             "type": "array",
             "description": "Requirements that must all hold.",
-            "items": object("A requirement on one label.", &["key", "operator"], requirement),
+            "items": object("A requirement on one label.", &["key", "operator"], &requirement),
         },
-    });
+    }})
+}
+
+/// Returns the schema of a `from` list.
+fn peers(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let selector = &label_selector(generator).to_value()["properties"];
     let block = json!({ "cidr": text("Address range."), "except": texts("Excluded ranges.") });
     let peer = json!({
-        "ipBlock": object("Source addresses.", &["cidr"], block),
-        "namespaceSelector": object("Namespaces. Defaults to this one.", &[], selector.clone()),
+        "ipBlock": object("Source addresses.", &["cidr"], &block),
+        "namespaceSelector": object("Namespaces. Defaults to this one.", &[], selector),
         "podSelector": object("Pods in those namespaces. Defaults to all.", &[], selector),
     });
-    let items = object("A peer, as in the `from` list of a NetworkPolicy.", &[], peer);
+    let items = object("A peer, as in the `from` list of a NetworkPolicy.", &[], &peer);
     schemars::json_schema!({ "type": "array", "maxItems": 64, "items": items })
 }

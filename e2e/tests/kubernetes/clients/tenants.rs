@@ -1,0 +1,218 @@
+//! Two namespaces run kazoo and Curator against the ensemble of a third.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use e2e::commands::{Kubectl, run, run_with_input};
+use e2e::kubernetes::lab::{self, archive_to_volume, in_namespace, lab_command};
+use e2e::repository;
+use e2e::wait::wait_for;
+use serde_json::{Value, json};
+
+use crate::ensemble::{TIMEOUT, connect_string, with_operator};
+use crate::libraries::{JAVA_TLS, Library};
+use crate::sessions::{Activity, Group, Sessions, now_ms};
+
+const SECRET: &str = "orders-credentials";
+/// The minutes over which the operator's requests are counted.
+const IDLE_MINUTES: u64 = 3;
+
+/// Returns the manifest `index` of the manual's example: the ensemble, and then the user.
+fn example(index: usize) -> Result<Value> {
+    let file = format!("--filename={}/docs/examples/tenants.yaml", repository().display());
+    let all = run(TIMEOUT, "kubectl", &["label", "--local", "--output=json", &file, "app=test"])?;
+    let mut manifests = serde_json::Deserializer::from_str(&all).into_iter::<Value>();
+    let mut manifest = manifests.nth(index).context("the example is too short")??;
+    manifest["metadata"].as_object_mut().context("no metadata")?.remove("namespace");
+    Ok(manifest)
+}
+
+fn allow(tenant: &Kubectl, is_allowed: bool) -> Result<()> {
+    let label = format!("zab.dev/tenant={is_allowed}");
+    tenant.run(&["label", "--overwrite", "namespace", tenant.namespace(), &label]).map(drop)
+}
+
+fn wait_for_reason(tenant: &Kubectl, reason: &str) -> Result<()> {
+    wait_for(TIMEOUT, &format!("the user of {} to be {reason}", tenant.namespace()), || {
+        let user = tenant.get(&["zabuser", "orders"])?;
+        let ready = &user["status"]["conditions"][0];
+        let is_current = ready["observedGeneration"] == user["metadata"]["generation"];
+        ensure!(is_current && ready["reason"] == reason, "{ready}");
+        Ok(Some(()))
+    })
+}
+
+/// Runs `kubectl zab` in the namespace of `kubectl`.
+fn plugin(kubectl: &Kubectl, line: &str) -> Result<String> {
+    let (script, program) = (r#"exec -a kubectl-zab "$0" "$@""#, std::env::var("ZAB_CLI")?);
+    let options = ["-c", script, &program, "--namespace", kubectl.namespace()];
+    run(TIMEOUT, "bash", &Vec::from_iter(options.into_iter().chain(line.split(' '))))
+}
+
+/// Runs both libraries with the Secret, directly or through the sidecar, and then `action`. Their
+/// sessions must keep writing.
+fn with_clients(
+    tenant: &Kubectl,
+    has_sidecar: bool,
+    action: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let address = match has_sidecar {
+        true => format!("127.0.0.1:2181/zab-tenants/{}/orders", tenant.namespace()),
+        false => connect_string(tenant, SECRET)?,
+    };
+    let sessions = Sessions {
+        kubectl: tenant,
+        name: "tenant",
+        zone: "zone-a",
+        libraries: &[Library::Curator, Library::Kazoo],
+        groups: &Group::all("secret", &address, &[30]),
+        count: 1,
+        activity: Activity::Writing,
+        sidecar: has_sidecar.then_some(SECRET),
+    };
+    let login =
+        "-Djava.security.auth.login.config=/zookeeper/jaas.conf -Dzookeeper.fips-mode=false";
+    let variables = [
+        json!({ "name": "JAVA_TOOL_OPTIONS", "value": format!("{login} {}", JAVA_TLS.join(" ")) }),
+        json!({ "name": "BINDING", "value": "/zookeeper" }),
+    ];
+    let opened = sessions.open_with(|pod| {
+        pod["volumes"][0]["secret"]["secretName"] = json!(SECRET);
+        let container = &mut pod["containers"][0];
+        let earlier = container["env"].as_array().into_iter().flatten();
+        container["env"] =
+            earlier.chain(variables.iter().filter(|_| !has_sidecar)).cloned().collect();
+    })?;
+    ensure!(opened.iter().all(|it| !it.is_stuck), "{opened:#?}");
+    let start_ms = now_ms();
+    action()?;
+    let outcomes = sessions.outcomes(start_ms)?;
+    ensure!(outcomes.iter().all(|it| !it.is_stuck && !it.was_disconnected), "{outcomes:#?}");
+    sessions.close()
+}
+
+/// Returns the requests per minute of the service accounts outside `kube-system`.
+fn requests_per_minute(kubectl: &Kubectl) -> Result<f64> {
+    let count = || {
+        let metrics = kubectl.run(&["get", "--raw=/metrics"])?;
+        let series =
+            "apiserver_flowcontrol_dispatched_requests_total{flow_schema=\"service-accounts\"";
+        let line = metrics.lines().find(|it| it.starts_with(series)).context("no such series")?;
+        anyhow::Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)
+    };
+    // The reconciles that the last writes have caused end first.
+    sleep(Duration::from_secs(10));
+    let before = count()?;
+    sleep(Duration::from_secs(60 * IDLE_MINUTES));
+    Ok((count()? - before) / IDLE_MINUTES as f64)
+}
+
+fn check_life_cycle(owner: &Kubectl, shop: &Kubectl, bank: &Kubectl) -> Result<()> {
+    let mut ensemble = example(0)?;
+    ensemble["spec"]["networkPolicy"] = json!({ "clientFrom": [] });
+    for tenant in [shop, bank] {
+        tenant.apply(&example(1)?.to_string())?;
+        wait_for_reason(tenant, "TenantNotAllowed")?;
+    }
+    owner.apply(&ensemble.to_string())?;
+    for tenant in [shop, bank] {
+        allow(tenant, true)?;
+        wait_for_reason(tenant, "Provisioned")?;
+    }
+    plugin(shop, "--zab-user orders create /kept secret")?;
+    ensure!(!plugin(bank, "--zab-user orders ls /")?.contains("kept"));
+    let shell = ["--namespace=shop", "--zab-user=orders", "shell"];
+    let reconfig =
+        run_with_input(TIMEOUT, &std::env::var("ZAB_CLI")?, &shell, "reconfig -remove 3");
+    let refusal = reconfig.err().context("a tenant has changed the members")?.to_string();
+    ensure!(refusal.contains("NoAuth"), "{refusal}");
+    archive_to_volume(owner, "shared")?;
+
+    // The plugin reaches the servers through the kubelet, and the pods through the policy.
+    with_clients(shop, false, || {
+        with_clients(bank, true, || {
+            let patch = r#"--patch={"spec":{"rotation":{"nonce":"1"}}}"#;
+            for tenant in [shop, bank] {
+                tenant.run(&["patch", "zabuser/orders", "--type=merge", patch])?;
+                wait_for_reason(tenant, "Provisioned")?;
+            }
+            Ok(())
+        })?;
+        allow(bank, false)?;
+        wait_for_reason(bank, "TenantNotAllowed")?;
+        ensure!(plugin(bank, "--zab-user orders ls /").is_err(), "the password still works");
+        allow(bank, true)?;
+        wait_for_reason(bank, "Provisioned")
+    })?;
+    eprintln!("{}", shop.run(&["get", "zabusers"])?);
+
+    let restore = json!({ "fromBackup": { "store": { "volume": { "claimName": "archive" } } } });
+    plugin(owner, "backup create")?;
+    owner.run_for(TIMEOUT, &["delete", "zab/shared", "--cascade=foreground"])?;
+    owner.run_for(TIMEOUT, &["delete", "pvc", "--selector=zab.dev/ensemble=shared"])?;
+    wait_for_reason(shop, "TenantNotAllowed")?;
+    ensemble["spec"]["bootstrap"] = restore;
+    owner.apply(&ensemble.to_string())?;
+    wait_for_reason(shop, "Provisioned")?;
+    ensure!(plugin(shop, "--zab-user orders get /kept")?.trim() == "secret");
+    with_clients(shop, true, || with_clients(bank, false, || Ok(())))?;
+
+    // No finalizer waits for the operator.
+    lab::uninstall_operator()?;
+    bank.run_for(TIMEOUT, &["delete", "namespace", bank.namespace()])?;
+    lab::install_operator()?;
+    wait_for(TIMEOUT, "the deleted namespace to be revoked", || {
+        let rows: Vec<Value> = serde_json::from_str(&plugin(owner, "tenants --json")?)?;
+        let rows = Vec::from_iter(rows.iter().map(|it| json!([it["namespace"], it["hasUser"]])));
+        ensure!(json!(rows) == json!([["bank", false], ["shop", true]]), "{rows:?}");
+        Ok(Some(()))
+    })?;
+    eprintln!("{}", plugin(owner, "tenants")?);
+    Ok(())
+}
+
+#[test]
+fn tenants_work_through_a_rotation_a_withdrawal_and_a_restore() {
+    with_operator("platform", |owner, _| {
+        lab_command(&["policies", "on"])?;
+        let result = in_namespace("shop", |shop| {
+            let bank = Kubectl::new("bank");
+            bank.run(&["create", "namespace", "bank"])?;
+            check_life_cycle(owner, shop, &bank)
+        });
+        lab_command(&["policies", "off"]).and(result)
+    });
+}
+
+#[test]
+fn hundred_tenants_add_at_most_twenty_requests_a_minute() {
+    with_operator("platform", |owner, _| {
+        let mut ensemble = example(0)?;
+        let mut tenants = ensemble["spec"]["tenants"].take();
+        owner.apply(&ensemble.to_string())?;
+        owner
+            .run_for(TIMEOUT, &["wait", "zab/shared", "--for=condition=Ready", "--timeout=200s"])?;
+        let before = requests_per_minute(owner)?;
+        tenants["maxChroots"] = json!(100);
+        ensemble["spec"]["tenants"] = tenants;
+        owner.apply(&ensemble.to_string())?;
+        in_namespace("shop", |shop| {
+            allow(shop, true)?;
+            let mut user = example(1)?;
+            let users = (0..100).map(|number| {
+                user["metadata"]["name"] = json!(format!("user-{number}"));
+                user.clone()
+            });
+            let list =
+                json!({ "apiVersion": "v1", "kind": "List", "items": Vec::from_iter(users) });
+            shop.apply(&list.to_string())?;
+            let wait = ["wait", "zabusers", "--all", "--for=condition=Ready", "--timeout=200s"];
+            shop.run_for(TIMEOUT, &wait)?;
+            let after = requests_per_minute(owner)?;
+            eprintln!("requests per minute: {before:.1} without tenants, {after:.1} with 100");
+            ensure!(after - before <= 20.0);
+            Ok(())
+        })
+    });
+}

@@ -1,0 +1,487 @@
+//! One pass over the users of an ensemble whose inputs have changed: revoke, provide the chroots,
+//! write the credentials, report.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, ensure};
+use jiff::Timestamp;
+use kube::{Api, Client, ResourceExt};
+use planner::crd::spec::{Auth, ClientTlsMode};
+use planner::crd::{ZabCluster, ZabUser};
+use planner::events::EventType;
+use planner::model::connection::Endpoint;
+use planner::names::FIELD_MANAGER;
+use planner::users::account::{self, Account};
+use planner::users::acl::{self, is_within};
+use planner::users::certificate::{self, CertificateRequest};
+use planner::users::reasons::{AccessEvent, Problem, TenantsReason, UserReason};
+use planner::users::record::Record;
+use planner::users::status::{self, Credentials};
+use planner::users::tenants::{self, Enforced, Verdict};
+use planner::users::tree::{self, Step};
+use serde_json::json;
+use tracing::{info, warn};
+
+use super::credentials::{Interruption, UserCredentials};
+use super::kept::{Failure, KeptPasswords};
+use super::observe::User;
+use super::primary::Writer;
+use super::servers::{self, Servers};
+use super::znodes::{Znodes, describe};
+use crate::deletion_policy::DeletionPolicy;
+use crate::events::{EventRecorder, EventTarget};
+use crate::session;
+use crate::write_window::WriteWindow;
+
+/// How long a user waits for another attempt if only an administrator can remove the obstacle.
+const RETRY_BLOCKED_S: i64 = 300;
+/// How often the use of quotas is read, and an obstacle for tenants is checked.
+const REFRESH_S: i64 = 60;
+
+/// Writes statuses and events.
+#[derive(Clone, Copy)]
+pub(super) struct Reporter<'a> {
+    pub window: WriteWindow<'a>,
+    pub recorder: &'a EventRecorder,
+    pub deletion_policy: &'a DeletionPolicy,
+}
+
+impl Reporter<'_> {
+    fn client(&self) -> &Client {
+        &self.recorder.client
+    }
+
+    pub(super) async fn is_protected(&self, user: &ZabUser) -> Option<bool> {
+        let is_set = user.spec.deletion_protection;
+        Box::pin(self.deletion_policy.is_enforced(self.client(), user, is_set)).await
+    }
+
+    /// Records the events, then writes the status of `user` if it changed. Returns whether the
+    /// status is current.
+    pub(super) async fn report(
+        &self,
+        user: &ZabUser,
+        credentials: Option<Credentials>,
+        problem: Option<&Problem>,
+    ) -> bool {
+        let before = status::recorded(user);
+        let is_protected = self.is_protected(user).await;
+        let after = status::status(user, credentials, problem, is_protected, Timestamp::now());
+        if before == after {
+            return true;
+        }
+        let (author, events) =
+            ((FIELD_MANAGER, user.resource_version()), status::events(&before, &after));
+        let written = self.window.report(self.recorder, user, author, &events, json!(after)).await;
+        if let Some(Err(error)) = &written {
+            warn!(%error, name = user.name_any(), "failed to write the status of a ZabUser");
+        }
+        matches!(written, Some(Ok(())))
+    }
+}
+
+/// A reconcile whose inputs have changed.
+pub(super) struct Pass<'a> {
+    pub reporter: Reporter<'a>,
+    pub cluster: &'a ZabCluster,
+    pub kept: KeptPasswords<'a>,
+    /// Why there may be tenants besides the given users.
+    pub unseen: Option<Verdict>,
+    /// The znode that the last search has found open to tenants.
+    pub open_znode: Option<String>,
+    /// Whether the ensemble has a `ZabUser` or `spec.auth`. Otherwise the reconcile only undoes
+    /// what an operator did earlier, which the tree alone remembers.
+    pub is_used: bool,
+    pub now: Timestamp,
+    /// Whether nothing is left to do until an input changes or `until_s` is reached.
+    pub is_finished: bool,
+    pub until_s: Option<i64>,
+}
+
+/// The ensemble after its tree was brought up to date.
+struct Ensemble<'a> {
+    znodes: Znodes<'a>,
+    servers: &'a Servers,
+    /// The errors of the steps that failed, by the UID of the user that needs them.
+    failures: BTreeMap<String, String>,
+    /// Whether a tenant that has no stored user may get one.
+    takes_tenants: bool,
+}
+
+impl Pass<'_> {
+    /// Updates `users`. Returns the verdict for tenants, unless it needs another pass.
+    pub(super) async fn run(&mut self, users: &[User], may_revoke: bool) -> Option<Verdict> {
+        let connected = servers::connect(self.reporter.client(), self.cluster, self.is_used).await;
+        let mut ensemble = match &connected {
+            Ok(Some((session, servers))) => match servers::writer(session, self.cluster).await {
+                Ok(writer) => self.update_tree(writer, servers, users, may_revoke).await,
+                Err(problem) => Err(problem),
+            },
+            Ok(None) => return None,
+            Err(problem) => Err(problem.clone()),
+        };
+        if let Err(problem) = &ensemble {
+            info!(reason = %problem.reason, problem.message, "the users were not checked");
+            // The other causes end with a change of the ZabCluster or of a server.
+            let needs_retry = match problem.reason {
+                UserReason::Paused => false,
+                UserReason::ServerTooOld => !users.is_empty(),
+                _ => self.cluster.status.as_ref().is_some_and(|it| it.membership.is_some()),
+            };
+            self.is_finished &= !needs_retry;
+        }
+        for user in users {
+            let until_s = self.until_s;
+            let (credentials, problem) = match self.update_user(user, ensemble.as_ref()).await {
+                // Each poll reads `spec.passwordSecret`, so its problems need no retry.
+                Ok(credentials) => {
+                    let problem = user.given().cloned().and_then(Result::err);
+                    let ensemble = ensemble.as_ref().ok();
+                    let problem = problem.or_else(|| self.certificate_problem(user, ensemble));
+                    (credentials, problem.or_else(|| self.quota_problem(user, ensemble)))
+                }
+                Err(Interruption::Problem(problem)) => {
+                    self.is_finished &= problem.reason != UserReason::StepFailed;
+                    (None, Some(problem))
+                }
+                Err(Interruption::Blocked(problem)) => {
+                    // The deadlines of a password that was not published do not apply.
+                    let retry_s = self.now.as_second() + RETRY_BLOCKED_S;
+                    self.until_s = until_s.into_iter().chain([retry_s]).min();
+                    (None, Some(problem))
+                }
+                Err(Interruption::Retry) => {
+                    self.is_finished = false;
+                    continue;
+                }
+            };
+            if credentials.is_some_and(|it| it.quota.is_some()) {
+                self.refresh_later();
+            }
+            let problem =
+                problem.map(|it| if user.is_tenant() { tenants::redact(&it) } else { it });
+            self.is_finished &=
+                self.reporter.report(&user.resource, credentials, problem.as_ref()).await;
+        }
+        // A site revokes only users of which it has a copy, so the copy must outlast the user.
+        let may_drop = ensemble.is_ok() || self.cluster.spec.sites.is_none();
+        if may_revoke && may_drop && !self.cluster.spec.maintenance.paused {
+            self.keep_passwords(users).await;
+        }
+        // The search comes last, because a large tree can take longer than the write window.
+        let verdict = self.judge_tenants(ensemble.as_mut()).await;
+        if let Ok(Some((session, _))) = &connected {
+            // The session expires if this fails.
+            let _ = session::with_timeout(session.close()).await;
+        }
+        verdict
+    }
+
+    fn refresh_later(&mut self) {
+        self.until_s = self.until_s.into_iter().chain([self.now.as_second() + REFRESH_S]).min();
+    }
+
+    /// Returns what the record must say for tenants to be admitted, if the spec allows any.
+    fn wanted_check(&self) -> Option<bool> {
+        let spec = &self.cluster.spec;
+        let tenants = spec.tenants.as_ref().filter(|_| Enforced::by_spec(spec).acls)?;
+        Some(tenants.accept_open_znodes == Some(true))
+    }
+
+    /// Returns whether the ensemble takes tenants, and searches its tree if that is still open.
+    async fn judge_tenants(
+        &mut self,
+        ensemble: Result<&mut Ensemble<'_>, &mut Problem>,
+    ) -> Option<Verdict> {
+        let spec = &self.cluster.spec;
+        if let Some(verdict) = tenants::spec_obstacle(spec).or(self.unseen.clone()) {
+            return Some(verdict);
+        }
+        let accepts_open_znodes = self.wanted_check()?;
+        let Ensemble { znodes, servers, takes_tenants, .. } = match ensemble {
+            Ok(ensemble) => ensemble,
+            Err(it) => return Some((TenantsReason::EnsembleUnavailable, it.message.clone())),
+        };
+        if *takes_tenants {
+            let message = "The selected namespaces may create users.";
+            return Some((TenantsReason::Allowed, message.to_owned()));
+        }
+        self.refresh_later();
+        if let Some(verdict) = tenants::server_obstacle(spec, servers.enforced) {
+            return Some(verdict);
+        }
+        let searched = async {
+            let suspect = self.open_znode.take();
+            self.open_znode = znodes.find_open(accepts_open_znodes, suspect.as_deref()).await?;
+            if self.open_znode.is_none() {
+                let checked_for_tenants = Some(accepts_open_znodes);
+                let record = Record { checked_for_tenants, ..znodes.tree.record.clone() };
+                znodes.execute(&Step::Record(record)).await?;
+                self.is_finished = false;
+            }
+            Ok(self.open_znode.as_ref().map(|path| tenants::open_znode(path, &znodes.tree)))
+        };
+        searched.await.unwrap_or_else(|error| {
+            let message = format!(
+                "New tenants are refused, because the search for open znodes has failed: {}. \
+                 spec.tenants.acceptOpenZnodes limits the search to /zookeeper.",
+                describe(error)
+            );
+            Some((TenantsReason::OpenZnodes, message))
+        })
+    }
+
+    /// Returns why the `spec.quota` of `user` has no effect, if it has one.
+    fn quota_problem(&self, user: &User, ensemble: Option<&Ensemble<'_>>) -> Option<Problem> {
+        user.resource.spec.quota.as_ref()?;
+        let message = if !Enforced::by_spec(&self.cluster.spec).quotas {
+            "spec.quota is not set up, because it would have no effect. Set enforceQuota to \
+             \"true\" in spec.config of the ZabCluster, which also enforces all older hard quotas. \
+             The password works."
+        } else if !ensemble?.servers.enforced.quotas {
+            "spec.quota has no effect until every server has restarted with enforceQuota. The \
+             password works."
+        } else {
+            return None;
+        };
+        Some(Problem::new(UserReason::QuotaNotEnforced, message))
+    }
+
+    /// Whether a stored tenant stays although no given user explains it.
+    fn keeps_unseen_tenants(&self) -> bool {
+        self.unseen.is_some() && self.wanted_check().is_some()
+    }
+
+    /// Returns why the certificate of `user` does not work, if it has one.
+    fn certificate_problem(&self, user: &User, ensemble: Option<&Ensemble<'_>>) -> Option<Problem> {
+        user.resource.spec.certificate.as_ref()?;
+        certificate::refusal(self.cluster).or_else(|| ensemble?.servers.certificate_refusal())
+    }
+
+    async fn keep_passwords(&mut self, users: &[User]) {
+        match self.kept.write(self.reporter.window, users, self.keeps_unseen_tenants()).await {
+            Ok(()) => {}
+            Err(Failure::Temporary) => self.is_finished = false,
+            Err(Failure::Refused(message)) => {
+                let note = format!(
+                    "{message} The users get new passwords if they are deleted with the ZabCluster."
+                );
+                self.record(EventType::Warning, AccessEvent::PasswordsNotKept, note).await;
+            }
+        }
+    }
+
+    /// Removes the stored users that no resource explains, then executes the planner's steps.
+    async fn update_tree<'a>(
+        &mut self,
+        writer: Writer<'a>,
+        servers: &'a Servers,
+        users: &[User],
+        may_revoke: bool,
+    ) -> Result<Ensemble<'a>, Problem> {
+        let mut accounts: Vec<&Account> = users.iter().flat_map(|user| &user.account).collect();
+        let is_auth_required = Auth::is_required(self.cluster.spec.auth.as_ref());
+        let mut failures = BTreeMap::new();
+        let result = async {
+            let mut znodes = Znodes::read(writer, &accounts).await?;
+            self.is_finished &= may_revoke || znodes.users.is_empty();
+            if may_revoke {
+                self.revoke(&mut znodes, users).await?;
+            }
+            let (spec, wanted) = (&self.cluster.spec, self.wanted_check());
+            let checked = znodes.tree.record.checked_for_tenants;
+            if wanted.is_none() && checked.is_some() {
+                let record = Record { checked_for_tenants: None, ..znodes.tree.record.clone() };
+                self.execute(&mut znodes, &Step::Record(record), None).await?;
+            }
+            let obstacle =
+                tenants::spec_obstacle(spec).or(tenants::server_obstacle(spec, servers.enforced));
+            let takes_tenants = wanted.is_some() && wanted == checked && obstacle.is_none();
+            accounts.retain(|it| takes_tenants || !znodes.is_new_tenant(it));
+            let mut previous = None;
+            while let Some(step) = tree::next_step(&accounts, is_auth_required, &znodes.tree) {
+                let result = self.execute(&mut znodes, &step, previous.as_ref()).await;
+                if let Err(error) = result {
+                    // A chroot that cannot be created must not hold up the other users.
+                    let (Step::Create { path, .. } | Step::SetQuota { path, .. }) = &step else {
+                        return Err(error);
+                    };
+                    let failed = accounts.extract_if(.., |it| is_within(&it.chroot, path));
+                    failures.extend(failed.map(|it| (it.uid.clone(), format!("{error:#}"))));
+                }
+                previous = Some(step);
+            }
+            anyhow::Ok((znodes, takes_tenants))
+        };
+        match result.await {
+            Ok((znodes, takes_tenants)) => {
+                Ok(Ensemble { znodes, servers, failures, takes_tenants })
+            }
+            Err(error) => {
+                let message = format!("{error:#}");
+                if is_auth_required || !users.is_empty() {
+                    let note = format!("The operator cannot update users and ACLs: {message}.");
+                    self.record(EventType::Warning, AccessEvent::AccessControlFailed, note).await;
+                }
+                Err(servers::unavailable(self.cluster, &message))
+            }
+        }
+    }
+
+    async fn revoke(&self, znodes: &mut Znodes<'_>, users: &[User]) -> anyhow::Result<()> {
+        let standby = self.cluster.status.as_ref().and_then(|status| status.standby.as_ref());
+        let promoted = standby.and_then(|it| it.promoted_zxid.as_ref()?.strip_prefix("0x"));
+        let promoted_zxid = promoted.and_then(|digits| i64::from_str_radix(digits, 16).ok());
+        let unexplained = znodes.users.iter().filter(|(name, stored)| {
+            let Some(owner) = &stored.owner else { return self.is_used };
+            if account::is_tenant(name) {
+                // This also holds for the tenants of another site.
+                if self.wanted_check().is_none() {
+                    return true;
+                } else if self.unseen.is_some() {
+                    return false;
+                }
+            }
+            // A ZabUser with the password of the source's user continues that user, so that
+            // applications keep the certificates that the source of a standby has given them.
+            let is_of_source = promoted_zxid.is_some_and(|zxid| stored.written_zxid <= zxid);
+            let is_owner = |user: &User| {
+                let mut given = user.given().into_iter().flatten();
+                user.account.iter().filter(|it| it.username == **name).any(|it| {
+                    it.uid == *owner
+                        || self.kept.predecessor(it).is_some_and(|it| it.user == *owner)
+                        || is_of_source && given.any(|password| stored.accepts(name, password))
+                })
+            };
+            !users.iter().any(is_owner) && !self.kept.is_foreign(owner)
+        });
+        for name in Vec::from_iter(unexplained.map(|(name, _)| name.clone())) {
+            self.check_window()?;
+            if znodes.revoke_user(&name).await.map_err(describe)? {
+                let note = format!(
+                    "Revoked the credentials of the user {name:?}, whose ZabUser no longer exists \
+                     or is refused. Its data is kept."
+                );
+                self.record(EventType::Normal, AccessEvent::UserRevoked, note).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn execute(
+        &self,
+        znodes: &mut Znodes<'_>,
+        step: &Step,
+        previous: Option<&Step>,
+    ) -> anyhow::Result<()> {
+        self.check_window()?;
+        let path = step.path().unwrap_or(acl::USERS);
+        ensure!(previous != Some(step), "the change to {path} had no effect");
+        let written = znodes.execute(step).await;
+        written.map_err(describe).with_context(|| format!("failed to write {path}"))?;
+        let note = match step {
+            Step::SetAcl { acl, .. } => {
+                format!("Changed the ACL of {path} to {}.", acl::describe(acl))
+            }
+            Step::SetAclOfSubtree { acl, .. } => format!(
+                "Changed the ACL of every znode at and below {path} to {}.",
+                acl::describe(acl)
+            ),
+            Step::Record(_) | Step::Create { .. } | Step::SetQuota { .. } => return Ok(()),
+        };
+        self.record(EventType::Normal, AccessEvent::AclChanged, note).await;
+        Ok(())
+    }
+
+    fn check_window(&self) -> anyhow::Result<()> {
+        let stale = "the observed state is too old and must be read again";
+        self.reporter.window.is_open().then_some(()).context(stale)
+    }
+
+    async fn record(&self, type_: EventType, reason: AccessEvent, note: String) {
+        // A warning recurs in every reconcile, but a write to the tree is reported only once.
+        let target = match type_ {
+            EventType::Warning => EventTarget::new(self.cluster, &()),
+            EventType::Normal => EventTarget::without_version(self.cluster),
+        };
+        self.reporter.recorder.record(&target, &status::event(type_, reason, note)).await;
+    }
+
+    /// Updates the credentials of `user`. Returns `None` if the recorded ones still apply.
+    async fn update_user(
+        &mut self,
+        user: &User,
+        ensemble: Result<&Ensemble<'_>, &Problem>,
+    ) -> Result<Option<Credentials>, Interruption> {
+        let (account, now_s) = (user.account.as_ref().map_err(Clone::clone)?, self.now.as_second());
+        let (metadata, kept) = (&self.cluster.spec.common_metadata, self.kept.predecessor(account));
+        let mut credentials = UserCredentials::choose(user, metadata, kept, now_s)?;
+        let Some(chosen) = credentials.chosen.clone() else { return Ok(None) };
+        let namespace = user.resource.namespace().unwrap_or_default();
+        let api = Api::namespaced(self.reporter.client().clone(), &namespace);
+        let endpoint =
+            Endpoint::new(self.cluster, &self.cluster.status.clone().unwrap_or_default());
+        let request = CertificateRequest::read(&user.resource, self.cluster);
+        let renewal_s = credentials.renewal_time_s(request.as_ref());
+        let deadlines =
+            [chosen.rotation_time_s(account), Some(chosen.overlap_end_s(account)), renewal_s];
+        let future = deadlines.into_iter().flatten().filter(|time_s| *time_s > now_s);
+        self.until_s = future.chain(self.until_s).min();
+        let ensemble = match ensemble {
+            Ok(ensemble) => ensemble,
+            Err(problem) => {
+                // Applications need a new CA even while the ensemble is unreachable.
+                // The status of a recreated `ZabCluster` has none yet, and must not turn TLS off.
+                let is_known = endpoint.ca_bundle.is_some()
+                    || self.cluster.spec.client_tls() == ClientTlsMode::Disabled;
+                // After a restore, the Secret has the addresses before the status does.
+                let has_addresses = self.cluster.status.iter().any(|it| !it.connections.is_empty());
+                if is_known && has_addresses && problem.reason != UserReason::Paused {
+                    credentials.refresh(self.reporter.window, &api, &endpoint).await?;
+                }
+                let stays_ready =
+                    !matches!(problem.reason, UserReason::ServerTooOld | UserReason::OtherSite)
+                        && credentials.current.as_ref() == Some(&chosen)
+                        && renewal_s.is_none_or(|time_s| now_s < time_s)
+                        && status::is_up_to_date(&user.resource, self.now);
+                return if stays_ready { Ok(None) } else { Err(problem.clone().into()) };
+            }
+        };
+        if !ensemble.takes_tenants && ensemble.znodes.is_new_tenant(account) {
+            return Err(tenants::not_ready().into());
+        }
+        if let Some(problem) = tree::refusal(account, &ensemble.znodes.tree) {
+            credentials.refresh(self.reporter.window, &api, &endpoint).await?;
+            return Err(Interruption::Blocked(problem));
+        }
+        let owner = ensemble.znodes.users.get(&account.username).and_then(|it| it.owner.as_ref());
+        let is_foreign = owner.is_some_and(|it| *it != account.uid && self.kept.is_foreign(it));
+        if is_foreign && user.given().is_none() {
+            let message = "This user has a password from another site or an earlier namespace. Set \
+                           spec.passwordSecret to keep or to replace that password.";
+            return Err(Interruption::Blocked(Problem::new(UserReason::OtherSite, message)));
+        }
+        if let Some(message) = ensemble.failures.get(&account.uid) {
+            let message = format!("The chroot is not ready: {message}.");
+            return Err(Problem::new(UserReason::StepFailed, message).into());
+        }
+        if self.kept.claim_tenant(account) {
+            return Err(Interruption::Retry);
+        }
+        // A client that presents a certificate to an older server cannot use its password either.
+        if request.is_none() || ensemble.servers.certificate_refusal().is_none() {
+            credentials.choose_certificate(request.as_ref(), self.now)?;
+            let renewal_s = credentials.renewal_time_s(request.as_ref());
+            self.until_s = renewal_s.into_iter().chain(self.until_s).min();
+        }
+        let servers = (&ensemble.znodes, ensemble.servers);
+        let stored = credentials.store(self.reporter.window, servers, &chosen, now_s).await?;
+        credentials.publish(self.reporter.window, &api, &endpoint, &chosen).await?;
+        if !account.is_tenant() {
+            let copy = credentials.copy(self.cluster.uid().unwrap_or_default(), chosen);
+            self.kept.copies.insert(account.username.clone(), copy);
+        }
+        self.until_s = stored.previous_expiry_time_s.into_iter().chain(self.until_s).min();
+        Ok(Some(stored))
+    }
+}
