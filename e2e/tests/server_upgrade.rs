@@ -159,7 +159,10 @@ fn upgrade_and_roll_back_standalone(commit: &str) -> Result<()> {
     let scratch = Scratch::new(&format!("upgrade-standalone-{commit}"))?;
     let directory = scratch.path();
     let zoo_cfg = &format!("{COMMON_CONFIG}dataLogDir={}\n", directory.join("log").display());
-    let mut server = Server::serve(&first.program, directory, zoo_cfg)?;
+    let setup =
+        Setup { directory, client_port: free_port(), server_id: None, zoo_cfg, prefix: &[] };
+    let mut server = Server::start(&first.program, &setup)?;
+    server.wait_until_serving()?;
     let address = server.client_address().to_string();
     let writer = Writer::start(address.clone())?;
     writer.wait_for_writes(&address)?;

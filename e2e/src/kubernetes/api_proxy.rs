@@ -405,7 +405,7 @@ fn error_response(code: u16, reason: &str, message: &str) -> Response {
 #[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};
-    use std::net::{TcpListener, TcpStream};
+    use std::net::TcpListener;
 
     use super::*;
     use testkit::background::Background;

@@ -438,6 +438,12 @@ impl Ensemble {
         })
     }
 
+    /// Waits until `ids` have stored the ensemble id, about two seconds after they first serve.
+    pub fn wait_for_ensemble_id(&self, ids: &[u8]) -> Result<()> {
+        let has_id = |id: &u8| self.directory_of(*id).join("data/version-2/zab-ensemble").exists();
+        poll_for(TIMEOUT, "the ensemble id on disk", || Ok(ids.iter().all(has_id).then_some(())))
+    }
+
     /// Whether any transaction log file of a member contains `bytes`.
     ///
     /// # Errors

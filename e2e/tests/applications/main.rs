@@ -104,14 +104,15 @@ fn clickhouse_notices_few_crashes_behind_the_proxy() {
 /// A crash is noticed only if it interrupts a write, so a single one proves nothing.
 #[test]
 fn curator_notices_few_crashes_behind_the_proxy() {
+    let mut unnoticed = Vec::new();
     for kill in [Servers::kill_busiest, Servers::kill_leader] {
         run_latches(Route::Proxy, |servers, sessions| {
-            let unnoticed = servers.count_unnoticed_crashes(kill, |servers| {
+            unnoticed.push(servers.count_unnoticed_crashes(kill, |servers| {
                 servers.wait_for_sessions(sessions);
                 // The clients write meanwhile.
                 std::thread::sleep(Duration::from_secs(1));
-            });
-            assert!(unnoticed >= 8, "{unnoticed} of 10 crashes were unnoticed");
+            }));
         });
     }
+    assert!(unnoticed.iter().all(|count| *count >= 8), "{unnoticed:?} of 10 were unnoticed");
 }

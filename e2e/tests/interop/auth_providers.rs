@@ -3,7 +3,6 @@
 use bytes::BytesMut;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::Server;
-use e2e::scratch::Scratch;
 use jute::data::{Acl, Id, permission};
 use jute::{Encode as _, OpCode};
 use testkit::raw_client::{Encoded, RawClient};

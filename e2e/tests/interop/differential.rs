@@ -20,7 +20,6 @@ use std::ops::Range;
 
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::{Kind, Server};
-use e2e::scratch::Scratch;
 
 use self::comparison::{Coverage, SEQUENCE_REQUESTS, Servers};
 use self::driver::SESSION_TIMEOUT_MS;
@@ -101,13 +100,10 @@ fn settings(lines: &str) -> String {
 }
 
 fn compare_standalone(lines: &str, seeds: Range<u64>) -> Coverage {
-    let scratch = Scratch::new("differential").unwrap();
-    let [java, zab] = [Kind::Java, Kind::Zab].map(|kind| {
-        let directory = scratch.path().join(format!("{kind:?}"));
-        Server::serve_standalone(kind, &directory, &settings(lines)).unwrap()
-    });
-    let (java_address, zab_address) = (java.client_address(), zab.client_address());
-    compare(Servers { java: java_address, zab: zab_address, sessions: Sessions::Global }, seeds)
+    let start = |kind| Server::temporary("differential", kind, &settings(lines)).unwrap();
+    let servers = [Kind::Java, Kind::Zab].map(start);
+    let [java, zab] = servers.each_ref().map(Server::client_address);
+    compare(Servers { java, zab, sessions: Sessions::Global }, seeds)
 }
 
 /// All clients use one follower, so that each sees a write as soon as its writer does.

@@ -13,7 +13,7 @@ use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::{Server, TIMEOUT, binary};
 use e2e::promtool;
-use e2e::scratch::{Scratch, free_port};
+use e2e::scratch::Scratch;
 use e2e::wait::poll_for;
 use testkit::wait::InTime as _;
 
@@ -156,8 +156,7 @@ fn idle_peer_connections_are_closed_and_do_not_block_members() {
     // handshake.
     let mut idle = Vec::new();
     for address in ensemble.peer_addresses(leader).repeat(100) {
-        let mut socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut socket = testkit::raw_client::open_socket(address, TIMEOUT).unwrap();
         socket.write_all(&[0; 3][..idle.len() / 2 % 4]).unwrap();
         idle.push(socket);
     }
@@ -243,8 +242,7 @@ fn damaged_log_is_rejected_and_torn_tail_is_truncated() {
 
     // Simulate a torn write by cutting the newest log in the middle of its last transaction.
     fs::write(&log, &intact[..at(b"/third") + 3]).unwrap();
-    let mut cut = Server::start_standalone(Zab, server.directory(), port).unwrap();
-    cut.wait_until_serving().unwrap();
+    let cut = Server::serve_standalone(Zab, server.directory(), "").unwrap();
     let (client, _events) = clients.connect(&cut.client_address().to_string()).unwrap();
     let there = |path| clients.wait(client.exists(path, Watch::No)).unwrap().is_some();
     assert!(there("/second") && !there("/third"));

@@ -12,7 +12,7 @@ use e2e::local::python::with_kazoo;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::{Server, binary};
 use e2e::repository;
-use e2e::scratch::{Scratch, free_port};
+use e2e::scratch::Scratch;
 
 /// The number of tests in `TestReconfig` of the installed version.
 const RECONFIGURATION_TESTS: usize = 3;

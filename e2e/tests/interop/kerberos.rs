@@ -11,7 +11,7 @@ use e2e::wait::poll_for;
 
 use crate::quorum_sasl::REQUIRED;
 use crate::quorum_tls::scenarios::{ALL, MIXED, lead_with_either_kind};
-use crate::sasl_clients::{Session, expect_log, java_logins, kazoo_login, run_script, serve};
+use crate::sasl_clients::{Session, java_logins, kazoo_login, run_script, serve};
 
 const SERVICE: &str = "zookeeper/127.0.0.1";
 const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true";
@@ -68,7 +68,7 @@ fn is_accepted(server: &Server, token: &[u8]) -> bool {
 
 fn assert_refused(server: &Server, token: &[u8], reason: &str) {
     assert_eq!(Session::open(server).send_token(token).0, -115, "{reason}");
-    expect_log(server, reason);
+    server.wait_for_line(&[reason]).unwrap();
 }
 
 #[test]

@@ -13,7 +13,6 @@ use e2e::local::links::Link;
 use e2e::local::proxy::LocalProxy;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::{Server, TIMEOUT};
-use e2e::scratch::Scratch;
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
 const CLIENTS_PER_SERVER: usize = 2;
@@ -74,7 +73,7 @@ fn history_of_servers_that_do_not_replicate_is_rejected() {
         sleep(Duration::from_secs(1));
         Ok(())
     });
-    assert_eq!(verdict(&history.unwrap(), directories[0].path()).unwrap(), "Illegal");
+    assert_eq!(verdict(&history.unwrap(), servers[0].directory()).unwrap(), "Illegal");
 }
 
 fn disturb(ensemble: &mut Ensemble, id: u8, fault: u8, outage: Duration) -> Result<()> {

@@ -15,7 +15,6 @@ use e2e::local::java::PROMETHEUS_PROVIDER;
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::promtool;
-use e2e::scratch::Scratch;
 use e2e::wait::{poll_for, wait_for};
 use futures::future::try_join_all;
 use jute::multi::MultiOp;

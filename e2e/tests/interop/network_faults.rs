@@ -338,19 +338,9 @@ impl Fixture {
     fn write_through(&mut self, id: u8) -> Result<()> {
         self.writes += 1;
         let path = format!("/write-{}", self.writes);
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let written = self.try_write(id, &path);
-            match written {
-                Err(error) if Instant::now() > deadline => {
-                    return Err(error)
-                        .with_context(|| format!("failed to write through member {id}"));
-                }
-                // The member may still have been following the previous leader.
-                Err(_) => std::thread::sleep(Duration::from_millis(50)),
-                Ok(()) => return Ok(()),
-            }
-        }
+        // The member may still be following the previous leader.
+        let write = || self.try_write(id, &path).map(Some);
+        e2e::wait::poll_for(TIMEOUT, &format!("a write through member {id}"), write)
     }
 
     fn try_write(&self, id: u8, path: &str) -> Result<()> {

@@ -12,7 +12,6 @@ use e2e::local::ensemble::{Ensemble, Port};
 use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::{Server, TIMEOUT, binary};
-use e2e::scratch::Scratch;
 use e2e::wait::poll_for;
 use testkit::process::{self, InTime as _};
 
@@ -159,16 +158,15 @@ fn static_file_keeps_working_after_every_address_has_changed() -> Result<()> {
 
 #[test]
 fn check_beside_a_busy_server_finds_only_real_damage() -> Result<()> {
-    let (scratch, clients) = (Scratch::new("procedures-check")?, Clients::new()?);
-    let mut server =
-        Server::serve_standalone(Zab, scratch.path(), "preAllocSize=64\nsnapCount=200\n")?;
+    let clients = Clients::new()?;
+    let mut server = Server::temporary("check", Zab, "preAllocSize=64\nsnapCount=200\n")?;
     let client = clients.connect(&server.client_address().to_string())?.0;
     let writer = clients.start::<()>(async move {
         loop {
             client.set_data("/", &[7; 20_000], -1).await?;
         }
     });
-    let file = scratch.path().join("zoo.cfg");
+    let file = server.directory().join("zoo.cfg");
     let check = || run_server(&["--check", &file.to_string_lossy()]);
     for _ in 0..100 {
         let output = check()?;

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use e2e::local::server::Kind::{self, Java, Zab};
 use e2e::local::server::Server;
-use e2e::scratch::Scratch;
 use testkit::conformance::{
     self, ConformanceDriver, ServerOutput, ServerUnderTest as AnySide, golden_text,
 };

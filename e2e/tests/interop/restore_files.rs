@@ -7,10 +7,10 @@ use client::{Acl, CreateMode};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::{Java, Zab};
-use e2e::local::server::{Program, Server, Setup};
+use e2e::local::server::{Program, Server};
 use e2e::local::tree_dump::{self, OWNER, TreeDump, creator_only};
 use e2e::local::{java, process};
-use e2e::scratch::{Scratch, free_port};
+use e2e::scratch::Scratch;
 use testkit::wait::InTime as _;
 
 const IDS: [u8; 3] = [1, 2, 3];

@@ -9,7 +9,6 @@ use e2e::local::java;
 use e2e::local::python::with_kazoo;
 use e2e::local::server::{Kind, Server, TIMEOUT, write_file};
 use e2e::repository;
-use e2e::wait::poll_for;
 use jute::OpCode;
 use testkit::raw_client::{Encoded, RawClient, SessionState};
 
@@ -27,12 +26,6 @@ pub(crate) fn serve(kind: Kind, directory: &Path, jaas: &str, lines: &str) -> Se
         jaas.display()
     );
     Server::serve_standalone(kind, directory, &lines).unwrap()
-}
-
-/// Waits until the server has logged `text`.
-pub(crate) fn expect_log(server: &Server, text: &str) {
-    let what = format!("the log to have {text:?}");
-    poll_for(TIMEOUT, &what, || Ok(server.log().contains(text).then_some(()))).unwrap();
 }
 
 /// Logs the Java client in with each section of `jaas` in `logins`, and returns the outcomes.

@@ -6,7 +6,7 @@ use e2e::scratch::Scratch;
 use jute::OpCode;
 use sasl::{DigestClient, Login, Service};
 
-use crate::sasl_clients::{Session, buffer, expect_log, java_logins, kazoo_login, serve};
+use crate::sasl_clients::{Session, buffer, java_logins, kazoo_login, serve};
 
 const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
@@ -34,7 +34,7 @@ fn java_client_and_kazoo_log_in_with_the_right_password_only() {
     let kazoo = |options| kazoo_login(&[], &server, &format!("mechanism=DIGEST-MD5 {options}"));
     assert_eq!(kazoo("username=alice password=hunter2"), "sasl:alice");
     assert_eq!(kazoo("username=alice password=hunter3"), "AuthFailed");
-    expect_log(&server, "the DIGEST-MD5 password of the user \"alice\" is wrong");
+    server.wait_for_line(&["the DIGEST-MD5 password of the user \"alice\" is wrong"]).unwrap();
     assert!(!server.log().contains("hunter"));
 }
 

@@ -51,8 +51,8 @@ impl Switch {
     }
 }
 
-/// Sees the bytes of each read, and may change them. While it returns false, they are withheld and
-/// it is called again.
+/// Sees the bytes of each read, or none at the end of the stream, and may change them. While it
+/// returns false, they are withheld and it is called again.
 pub type Filter = Box<dyn FnMut(&mut Vec<u8>) -> bool + Send>;
 
 /// What a forwarder does with one connection.
@@ -193,11 +193,11 @@ async fn copy(
         bytes.clear();
         let read = from.read_buf(&mut bytes).await;
         let link = switch.wait_until(|link| *link != Link::Silent).await;
-        if read? == 0 {
-            return to.shutdown().await;
-        }
         while filter.as_mut().is_some_and(|passes| !passes(&mut bytes)) {
             sleep(RETRY_INTERVAL).await;
+        }
+        if read? == 0 {
+            return to.shutdown().await;
         }
         to.write_all(&bytes).await?;
         if let Link::Limited(mbit) = link {

@@ -26,8 +26,9 @@ pub mod forwarder;
 
 pub mod namespace;
 
-pub mod raw_client;
 pub mod wait;
+
+pub mod raw_client;
 
 pub mod process;
 

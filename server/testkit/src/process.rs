@@ -6,7 +6,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -17,9 +17,6 @@ pub use crate::wait::{InTime, TIMEOUT};
 
 /// The timeout of a four-letter word.
 pub const WORD_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The polling interval. It is short compared with the startup time of a server.
-const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
 /// How long the kernel may take to stop all threads of a process.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -129,16 +126,13 @@ impl Process {
         timeout: Duration,
         mut condition: impl FnMut() -> bool,
     ) -> Result<()> {
-        let deadline = Instant::now() + timeout;
-        while !condition() {
-            self.ensure_running()
-                .map_err(|error| anyhow!("while waiting until {what}, {error}"))?;
-            if deadline < Instant::now() {
-                bail!("timed out after {timeout:?} waiting until {what}:\n{}", self.log_tail());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+        let check = || Ok(if condition() { Some(None) } else { self.child.try_wait()?.map(Some) });
+        let failure = match poll_for(timeout, what, check) {
+            Ok(None) => return Ok(()),
+            Ok(Some(status)) => format!("the process exited with {status}"),
+            Err(_) => format!("{timeout:?} passed"),
+        };
+        bail!("while waiting until {what}, {failure}:\n{}", self.log_tail())
     }
 
     /// Waits until the process serves ZooKeeper clients at `address`.
@@ -175,16 +169,8 @@ impl Process {
     /// # Errors
     /// Fails after `timeout`, with the end of the log.
     pub fn wait_for_exit(&mut self, timeout: Duration) -> Result<ExitStatus> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            if let Some(status) = self.child.try_wait()? {
-                return Ok(status);
-            }
-            if deadline < Instant::now() {
-                bail!("the process did not exit within {timeout:?}:\n{}", self.log_tail());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        poll_for(timeout, "the process to exit", || Ok(self.child.try_wait()?))
+            .map_err(|error| anyhow!("{error}\n{}", self.log_tail()))
     }
 
     /// Sends SIGTERM and returns the exit status.

@@ -146,6 +146,17 @@ pub fn exchange(address: SocketAddr, request: &str, timeout: Duration) -> Result
     Ok(io::read_to_string(socket)?)
 }
 
+/// Sends a request such as `GET /status`, and returns the head and the body of the response.
+/// HTTP/1.0 keeps it from being chunked.
+pub fn http(to: SocketAddr, line: &str, headers: &str, body: &[u8]) -> Result<(String, Vec<u8>)> {
+    let (mut socket, mut response) = (open_socket(to, crate::wait::TIMEOUT)?, Vec::new());
+    let head = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
+    socket.write_all(&[head.as_bytes(), body].concat())?;
+    socket.read_to_end(&mut response)?;
+    let end = response.windows(4).position(|it| it == b"\r\n\r\n").context("no response")?;
+    Ok((String::from_utf8(response[..end].to_vec())?, response.split_off(end + 4)))
+}
+
 impl RawClient {
     /// Connects without sending anything.
     pub fn dial(address: SocketAddr, timeout: Duration) -> Result<Self> {

@@ -15,7 +15,8 @@ use anyhow::{Result, bail};
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout of [`limit`]. It ends other tests too, so only a wait that hangs may reach it.
-const HANG_TIMEOUT: Duration = Duration::from_secs(600);
+/// It is below nextest's five minutes, whose message would not say what the test waited for.
+const HANG_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The interval for checks that run a command, such as kubectl.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,7 +62,7 @@ pub fn accept(listener: &TcpListener) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Fails the whole process unless the result is dropped within ten minutes. It is for waits that
+/// Fails the whole process unless the result is dropped within four minutes. It is for waits that
 /// cannot be polled, such as a read from a pipe, and also works while Tokio's clock is paused.
 #[must_use]
 #[track_caller]

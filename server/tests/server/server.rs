@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
@@ -11,6 +11,8 @@ use testkit::free_port;
 pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
 use testkit::process::{self, Process};
 use testkit::raw_client::open_socket;
+
+pub(crate) const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 
 /// The credentials of every server's superuser.
 pub(crate) const SUPERUSER: &str = "super:kestrel-password";
@@ -48,14 +50,18 @@ impl Server {
     }
 
     fn launch(mut command: Command, directory: TempDir, lines: &str) -> Self {
-        let [client_port, http_port] = write_zoo_cfg(directory.path(), lines);
+        let [client_port, http_port] = write_config(directory.path(), lines);
         command.arg("zoo.cfg").current_dir(directory.path());
         let process = Process::start(command, &directory.path().join("server.log")).unwrap();
         Self { client_port, http_port, process, _directory: directory }
     }
 
+    pub(crate) fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.client_port).into()
+    }
+
     pub(crate) fn wait_until_serving(&mut self) {
-        self.process.wait_until_serving((Ipv4Addr::LOCALHOST, self.client_port).into()).unwrap();
+        self.process.wait_until_serving(self.address()).unwrap();
         let answers =
             || exchange(self.http_port, b"GET /commands HTTP/1.0\r\n\r\n").contains("ruok");
         self.process.wait_until("the AdminServer answers", WAIT_TIMEOUT, answers).unwrap();
@@ -80,7 +86,7 @@ impl Server {
 }
 
 /// Writes a `zoo.cfg` that ends with `lines`. Returns its client port and its HTTP port.
-pub(crate) fn write_zoo_cfg(directory: &Path, lines: &str) -> [u16; 2] {
+pub(crate) fn write_config(directory: &Path, lines: &str) -> [u16; 2] {
     let [client_port, http_port] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
     let zoo_cfg = format!(
         "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={client_port}\n\
@@ -94,7 +100,7 @@ pub(crate) fn write_zoo_cfg(directory: &Path, lines: &str) -> [u16; 2] {
 
 /// Returns a command that runs the server in `directory`, with an empty environment.
 pub(crate) fn command(directory: &Path) -> Command {
-    let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
+    let mut command = process::command(SERVER);
     command.current_dir(directory).env_clear();
     command
 }

@@ -13,10 +13,10 @@ use tempfile::TempDir;
 use testkit::process::{self, InTime as _, Process, TIMEOUT};
 use testkit::raw_client::RawClient;
 
-use crate::server::write_zoo_cfg;
+use crate::server::{SERVER, write_config};
 
-const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 const UNIT: &str = include_str!("../../packaging/zab-server.service");
+const NO_HTTP: &str = "metricsProvider.httpPort=0\nadmin.enableServer=false\n";
 
 /// The user and group of the server if the tests run as root, which has every permission.
 const UNPRIVILEGED: u32 = 65_534;
@@ -30,7 +30,7 @@ struct Service {
 impl Service {
     fn new(lines: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let [port, _] = write_zoo_cfg(home.path(), lines);
+        let [port, _] = write_config(home.path(), &format!("{NO_HTTP}{lines}"));
         Self { home, address: (Ipv4Addr::LOCALHOST, port).into() }
     }
 

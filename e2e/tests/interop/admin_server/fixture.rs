@@ -1,12 +1,10 @@
 //! A standalone server with an AdminServer, and an HTTP client for it.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use client::{Acl, Client, CreateMode, Events, Watch};
 use e2e::local::clients::Clients;
-use e2e::local::server::{ADMIN_SERVER, Kind, Server, TIMEOUT};
-use e2e::scratch::Scratch;
+use e2e::local::server::{ADMIN_SERVER, Kind, Server};
 use jute::OpCode;
 use jute::request::AddWatchRequest;
 use serde_json::Value;
@@ -44,17 +42,9 @@ impl Reply {
     }
 }
 
-/// Sends a request such as `GET /commands`. Uses HTTP/1.0, so that the response is not chunked.
 pub(crate) fn send(address: SocketAddr, request: &str, headers: &str, body: &[u8]) -> Reply {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let head = format!("{request} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
-    stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).unwrap();
-    let end = response.windows(4).position(|it| it == b"\r\n\r\n").expect("a response arrives");
-    let head = String::from_utf8(response[..end].to_vec()).unwrap();
-    Reply { status: head[9..12].parse().unwrap(), head, body: response[end + 4..].to_vec() }
+    let (head, body) = testkit::raw_client::http(address, request, headers, body).unwrap();
+    Reply { status: head[9..12].parse().unwrap(), head, body }
 }
 
 pub(crate) fn get_as(server: &Server, headers: &str, command: &str) -> Reply {

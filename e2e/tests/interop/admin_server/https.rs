@@ -163,8 +163,7 @@ fn shared_port_keeps_the_rules_of_the_admin_server() {
 fn unusable_stores_disable_the_admin_server_but_not_the_server() {
     let lines = "admin.forceHttps=true\nssl.quorum.keyStore.location=missing.pem\n";
     let server = standalone("https-unusable", Zab, lines);
-    let disabled = || Ok(server.log().contains("the AdminServer is disabled").then_some(()));
-    poll_for(TIMEOUT, "the warning", disabled).unwrap();
+    server.wait_for_line(&["the AdminServer is disabled"]).unwrap();
     TcpStream::connect(server.admin_address().unwrap()).unwrap_err();
 }
 

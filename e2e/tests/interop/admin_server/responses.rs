@@ -256,7 +256,6 @@ fn server_starts_even_if_the_admin_port_is_taken() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let lines = format!("admin.serverPort={}\n", taken.local_addr().unwrap().port());
     let zab = standalone("admin-taken", Zab, &lines);
-    let warning = "failed to listen on admin.serverPort";
-    poll_for(TIMEOUT, warning, || Ok(zab.log().contains(warning).then_some(()))).unwrap();
+    zab.wait_for_line(&["failed to listen on admin.serverPort"]).unwrap();
     assert_eq!(zab.mode().as_deref(), Some("standalone"));
 }

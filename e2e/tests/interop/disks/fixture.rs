@@ -56,13 +56,8 @@ pub(super) fn run_epoch(ensemble: &mut Ensemble, paths: &[&str]) -> Result<()> {
     ensemble.serve(&ALL)?;
     paths.iter().try_for_each(|path| create(ensemble, 1, path))?;
     ensemble.wait_until_in_sync(&ALL)?;
-    wait_for_ensemble_id(ensemble)?;
+    ensemble.wait_for_ensemble_id(&ALL)?;
     kill_all(ensemble)
-}
-
-pub(super) fn wait_for_ensemble_id(ensemble: &Ensemble) -> Result<()> {
-    let has_id = |id: &u8| data(ensemble, *id).join("zab-ensemble").exists();
-    poll_for(TIMEOUT, "the ensemble id", || Ok(ALL.iter().all(has_id).then_some(())))
 }
 
 /// Kills the leader last, so that the others start no epoch.

@@ -6,7 +6,7 @@ use e2e::local::server::Kind::Zab;
 
 use super::fixture::{
     ALL, ON_THE_OTHERS, create, ensure_serves, kill_all, list, names, replace, run_epoch,
-    run_named, start_until, wait_for_ensemble_id,
+    run_named, start_until,
 };
 
 /// Starts server 3, whose `/new` the leader lacks, and takes the way back that it names.
@@ -30,7 +30,7 @@ fn writes_that_two_older_copies_lack_are_put_back() -> Result<()> {
     ensemble.serve(&ALL)?;
     create(&ensemble, 3, "/old")?;
     ensemble.wait_until_in_sync(&ALL)?;
-    wait_for_ensemble_id(&ensemble)?;
+    ensemble.wait_for_ensemble_id(&ALL)?;
     let copy = |ensemble: &Ensemble, id| ensemble.directory().join(format!("copy-{id}"));
     for id in [1, 2] {
         replace(ensemble.directory_of(id), &copy(&ensemble, id), |_| true)?;

@@ -13,7 +13,6 @@ use e2e::local::ensemble::Ensemble;
 use e2e::local::links::Link;
 use e2e::local::process::{command, peak_mib};
 use e2e::local::server::{ADMIN_SERVER, Kind, Server, TIMEOUT};
-use e2e::scratch::Scratch;
 use e2e::wait::wait_for;
 use jute::OpCode;
 use jute::data::CreateMode;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use e2e::abuse::abusive_client::{Request, create, open_create, request, watch_recursively};
 use e2e::local::java;
-use e2e::local::server::{Kind, Program, Server, Setup};
-use e2e::scratch::{Scratch, free_port};
+use e2e::local::server::{Kind, Program, Server};
+use e2e::scratch::Scratch;
 use e2e::{commands, repository};
 use futures::future::join_all;
 use jute::data::{Acl, CreateMode, Id, permission};
@@ -69,7 +69,8 @@ fn serve(kind: Kind, name: &str, lines: &str, workload: impl AsyncFnOnce(SocketA
     };
     let zoo_cfg = &format!("tickTime=2000\nzab.memoryBytes={}\n{lines}", 1 << 30);
     let server = Server::serve(&program, scratch.path(), zoo_cfg).unwrap();
-    e2e::wait::block_on(workload(server.client_address()));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(workload(server.client_address()));
 }
 
 async fn connect(server: SocketAddr) -> Connection {

@@ -6,9 +6,7 @@ use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::reconfigurable::{Change, SUPER_CREDENTIALS};
 use e2e::local::server::Kind::Zab;
-use e2e::local::server::{TIMEOUT, write_file};
-use e2e::scratch::last_lines;
-use e2e::wait::poll_for;
+use e2e::local::server::write_file;
 use testkit::pki::{Authority, Identity};
 
 use super::scenarios::ALL;
@@ -47,13 +45,7 @@ impl Servers {
     fn start_refused(&mut self, id: u8, members: &[u8], words: &[&str]) -> Result<()> {
         let from = self.ensemble.running(1)?.log().len();
         self.ensemble.start_among(id, members)?;
-        poll_for(TIMEOUT, &format!("server 1 to log a refusal with {words:?}"), || {
-            let log = self.ensemble.running(1)?.log();
-            let mut refusals = log[from..].lines().filter(|it| it.contains("connection refused"));
-            let is_logged = refusals.any(|line| words.iter().all(|word| line.contains(word)));
-            ensure!(is_logged, "\n{}", last_lines(&log, 20));
-            Ok(Some(()))
-        })?;
+        self.ensemble.wait_for_line(1, from, &[&["connection refused"], words].concat())?;
         ensure!(self.ensemble.mode(id).is_none(), "server {id} serves although it was refused");
         self.ensemble.kill(id)
     }

@@ -7,8 +7,6 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use e2e::local::reconfigurable::Change;
 use e2e::local::server::Kind::{Java, Zab};
-use e2e::local::server::TIMEOUT;
-use e2e::wait::poll_for;
 
 use super::fixture::{Fixture, THREE, leaving};
 
@@ -120,9 +118,7 @@ fn file_is_renamed(fixture: &mut Fixture) -> Result<()> {
         Java => "has a later activated configuration",
         Zab => "learner 1 has configuration version",
     };
-    poll_for(TIMEOUT, "the leader to reject server 1", || {
-        Ok(fixture.servers.running(leader)?.log().contains(refusal).then_some(()))
-    })?;
+    fixture.servers.wait_for_line(leader, 0, &[refusal])?;
     ensure!(fixture.servers.mode(1).is_none(), "server 1 serves");
     assert_eq!(fixture.wait_for_members(&[2, 3], &fixture.voters(THREE))?, version);
 

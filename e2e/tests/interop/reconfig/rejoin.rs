@@ -12,7 +12,7 @@ use super::fixture::{Fixture, OBSERVER, THREE, VOTER, joining};
 fn voter_that_missed_the_growth_to_five_elects_with_the_two_new_voters() {
     Fixture::run(&[Zab; 5], |fixture| {
         fixture.bootstrap(THREE)?;
-        wait_for_ensemble_id(fixture, THREE)?;
+        fixture.servers.wait_for_ensemble_id(THREE)?;
         fixture.servers.kill(3)?;
         fixture.servers.wait_until_new_leader(&[1, 2])?;
         for id in [4, 5] {
@@ -21,7 +21,7 @@ fn voter_that_missed_the_growth_to_five_elects_with_the_two_new_voters() {
         let lines = [4, 5].map(|id| fixture.servers.member_line(id, VOTER)).join(",");
         fixture.change(&fixture.admin(1)?, joining(&lines))?;
         fixture.wait_for_members(&[4, 5], &fixture.voters(&[1, 2, 3, 4, 5]))?;
-        wait_for_ensemble_id(fixture, &[4, 5])?;
+        fixture.servers.wait_for_ensemble_id(&[4, 5])?;
 
         fixture.servers.kill(1)?;
         fixture.servers.kill(2)?;
@@ -71,12 +71,4 @@ fn running_observer_with_newer_data_follows_the_survivor_of_a_forced_recovery() 
         fixture.servers.wait_for_mode(4, "observer")?;
         fixture.servers.ensure_same_tree(&fixture.clients, &[1, 4])
     });
-}
-
-/// Waits until these servers have stored the ensemble id, about two seconds after they first serve.
-fn wait_for_ensemble_id(fixture: &Fixture, ids: &[u8]) -> Result<()> {
-    let file = |id: &u8| fixture.servers.directory_of(*id).join("data/version-2/zab-ensemble");
-    poll_for(TIMEOUT, "the ensemble id on disk", || {
-        Ok(ids.iter().all(|id| file(id).exists()).then_some(()))
-    })
 }

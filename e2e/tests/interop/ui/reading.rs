@@ -5,7 +5,6 @@ use client::{Acl, CreateMode};
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::Server;
-use e2e::scratch::Scratch;
 use e2e::wait::poll_for;
 use jute::multi::MultiOp;
 use jute::request::{CreateRequest, GivenAcl};

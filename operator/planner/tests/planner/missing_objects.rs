@@ -38,7 +38,7 @@ fn waiting(old: &Value, new: &Value) -> World {
     world
 }
 
-/// Evicts `pods`, and returns the seconds until `is_done` is true for all, unless it takes very long.
+/// Evicts `pods`, and returns the seconds until `is_done` is true for all, up to a limit.
 fn seconds_until(
     world: &mut World,
     pods: &[&str],

@@ -1,18 +1,20 @@
 //! Tests that `/livez` fails while a thread is stuck, and recovers afterwards.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::ensure;
 use parking_lot::RwLock;
 use replica::shard::Limits;
 use replica::{LogTask, ShardId};
 use shell::{Housekeeper, LogWorker, ShardDriver};
 use store::{Dir, Disk, File, Options, OsDisk, Store};
+use testkit::wait::{TIMEOUT, poll_for};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::{LocalSet, spawn_blocking};
 use tree::SharedTree;
@@ -134,18 +136,13 @@ async fn with_fixture(test: impl FnOnce(Fixture) + Send + 'static) {
 }
 
 fn probe_until(http_address: SocketAddr, code: u16, expected: &str) {
-    let (start, mut response) = (Instant::now(), String::new());
-    while !(response.starts_with(&format!("HTTP/1.1 {code}")) && response.contains(expected)) {
-        assert!(
-            start.elapsed() < Duration::from_secs(60),
-            "timed out; the last response was {response}"
-        );
-        std::thread::sleep(Duration::from_millis(10));
-        let mut stream = TcpStream::connect(http_address).unwrap();
-        stream.write_all(b"GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap();
-        response.clear();
-        stream.read_to_string(&mut response).unwrap();
-    }
+    let request = "GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n";
+    let probe = || {
+        let text = testkit::raw_client::exchange(http_address, request, TIMEOUT)?;
+        ensure!(text.starts_with(&format!("HTTP/1.1 {code}")) && text.contains(expected), "{text}");
+        Ok(Some(()))
+    };
+    poll_for(TIMEOUT, expected, probe).unwrap();
 }
 
 #[tokio::test(flavor = "current_thread")]

@@ -43,7 +43,7 @@ async fn connect(server: &Server) -> Client {
     let config = Config {
         connect_timeout_ms: WAIT_TIMEOUT.as_millis() as u64,
         session_timeout_ms: 40_000,
-        ..Config::new(&format!("127.0.0.1:{}", server.client_port))
+        ..Config::new(&server.address().to_string())
     };
     Client::connect(config).await.unwrap().0
 }

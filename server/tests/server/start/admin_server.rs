@@ -1,66 +1,41 @@
 //! Tests the conditions under which the AdminServer runs `snapshot` and `restore`.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-use std::path::Path;
+use jute::data::Acl;
 
-use client::{Acl, Id, permission};
+use super::harness::{http_get, peer_address};
+use crate::security::session::{Session, all_for};
+use crate::server::{SUPERUSER, Server};
 
-use super::harness::{
-    Server, WAIT_TIMEOUT, block_on, client_address, client_of, http_address, http_get, http_port,
-    peer_address, standalone,
-};
-
-const SUPERUSER: &str = "digest super:secret";
 const SNAPSHOT: &str = "GET /commands/snapshot";
 const RESTORE: &str = "POST /commands/restore";
 
-/// Starts server `id`. Its AdminServer shares the HTTP port.
-fn start(home: &Path, id: u64, lines: &str) -> Server {
-    let (client, http) = (standalone(id), http_port(id));
-    let lines = format!(
-        "{client}metricsProvider.httpPort={http}\nadmin.serverPort={http}\n\
-         admin.enableServer=true\nadmin.serverAddress=127.0.0.1\n\
-         DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n{lines}"
-    );
-    let mut server = Server::start(home, &id.to_string(), Some(id), &lines);
-    server.wait_until_serving(&client_address(id));
+fn start(id: &str, lines: &str) -> Server {
+    let mut server = Server::spawn(tempfile::tempdir().unwrap(), lines, &[("ZAB_MYID", id)]);
+    server.process.wait_until_serving(server.address()).unwrap();
     server
 }
 
-/// Returns the status and the body of the response of server `id`.
-fn send(id: u64, request: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>) {
-    let mut stream = TcpStream::connect(http_address(id)).unwrap();
-    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
-    let head = format!(
-        "{request} HTTP/1.0\r\nAuthorization: {credentials}\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).unwrap();
-    let end = response.windows(4).position(|it| it == b"\r\n\r\n").unwrap();
-    (str::from_utf8(&response[9..12]).unwrap().parse().unwrap(), response[end + 4..].to_vec())
+/// Returns the status and the body of the response.
+fn send(server: &Server, request: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    let address = ([127, 0, 0, 1], server.http_port).into();
+    let header = format!("Authorization: {credentials}\r\n");
+    let (head, body) = testkit::raw_client::http(address, request, &header, body).unwrap();
+    (head[9..12].parse().unwrap(), body)
 }
 
 #[test]
 fn root_acl_gives_access_to_a_command_only_if_its_key_is_set() {
-    let home = tempfile::tempdir().unwrap();
     // An authorized restore fails with 500, because its upload is empty.
-    for (id, lines, expected) in [
-        (1, "", [403, 403]),
-        (2, "skipACL=yes", [403, 403]),
-        (3, "admin.snapshot.enabled=true", [200, 403]),
-        (4, "admin.restore.enabled=true", [403, 500]),
+    for (lines, expected) in [
+        ("", [403, 403]),
+        ("skipACL=yes", [403, 403]),
+        ("admin.snapshot.enabled=true", [200, 403]),
+        ("admin.restore.enabled=true", [403, 500]),
     ] {
-        let _server = start(home.path(), id, &format!("{lines}\nadmin.rateLimiterIntervalInMS=0"));
-        block_on(async {
-            let own = Id { scheme: "ip", id: "127.0.0.1".into() };
-            let acl = [Acl::OPEN, Acl { perms: permission::ALL, id: own }];
-            client_of(id).await.set_acl("/", &acl, -1).await.unwrap();
-        });
-        let replies = |credentials| [SNAPSHOT, RESTORE].map(|it| send(id, it, credentials, &[]));
-        assert_eq!(replies(SUPERUSER).map(|it| it.0), [200, 500], "{lines}");
+        let server = start("1", lines);
+        Session::anonymous(&server).set_acl("/", &[Acl::OPEN, all_for("ip", "127.0.0.1")]).unwrap();
+        let replies = |login: &str| [SNAPSHOT, RESTORE].map(|it| send(&server, it, login, &[]));
+        assert_eq!(replies(&format!("digest {SUPERUSER}")).map(|it| it.0), [200, 500], "{lines}");
         let keys = ["admin.snapshot.enabled=true", "admin.restore.enabled=true"];
         for (((status, body), expected), key) in replies("ip").iter().zip(expected).zip(keys) {
             assert_eq!(*status, expected, "{lines}");
@@ -71,11 +46,10 @@ fn root_acl_gives_access_to_a_command_only_if_its_key_is_set() {
 
 #[test]
 fn status_page_leaves_the_routes_of_a_shared_port_to_the_admin_server() {
-    let home = tempfile::tempdir().unwrap();
     let (page, list) = ("status-page.js", "/server_stats");
-    for (id, base, at_root) in [(1, "/commands", page), (2, "", list)] {
-        let _server = start(home.path(), id, &format!("admin.commandURL={base}/"));
-        let get = |path: &str| http_get(&http_address(id), path).unwrap();
+    for (base, at_root) in [("/commands", page), ("", list)] {
+        let server = start("1", &format!("admin.commandURL={base}/"));
+        let get = |path: &str| http_get(&format!("127.0.0.1:{}", server.http_port), path).unwrap();
         assert!(get("/").contains(at_root), "{}", get("/"));
         assert!(get(&format!("{base}/")).contains(list));
         assert!(get(&format!("{base}/ruok")).contains(r#""command" : "ruok""#));
@@ -88,20 +62,18 @@ fn status_page_leaves_the_routes_of_a_shared_port_to_the_admin_server() {
 /// Container images give a standalone server one `server.N` line.
 #[test]
 fn restore_refuses_a_snapshot_on_which_the_server_would_not_start() {
-    let home = tempfile::tempdir().unwrap();
     let member = |id| format!("initLimit=5\nsyncLimit=2\nserver.{id}={}\n", peer_address(id));
-    let _voter = start(home.path(), 1, &(member(1) + "standaloneEnabled=false"));
-    let mut standalone = start(home.path(), 2, &member(2));
-    block_on(async {
-        for id in [1, 2] {
-            client_of(id).await.set_data("/", b"", 0).await.unwrap();
-        }
+    let voter = start("1", &(member(1) + "standaloneEnabled=false"));
+    let mut standalone = start("2", &(member(2) + "admin.rateLimiterIntervalInMS=300000"));
+    let login = &format!("digest {SUPERUSER}");
+    let [of_ensemble, own] = [&voter, &standalone].map(|server| {
+        Session::anonymous(server).set_data("/", "").unwrap();
+        send(server, SNAPSHOT, login, &[]).1
     });
-    let [of_ensemble, own] = [1, 2].map(|id| send(id, SNAPSHOT, SUPERUSER, &[]).1);
-    let (status, body) = send(2, RESTORE, SUPERUSER, &of_ensemble);
+    let (status, body) = send(&standalone, RESTORE, login, &of_ensemble);
     let text = String::from_utf8_lossy(&body);
     assert!(status == 500 && text.contains("without server.N"), "{text}");
-    assert_eq!(send(2, RESTORE, SUPERUSER, &own).0, 200, "a failure does not use the rate limit");
-    standalone.wait_until_serving(&client_address(2));
+    assert_eq!(send(&standalone, RESTORE, login, &own).0, 200, "a failure uses no rate limit");
+    standalone.wait_until_serving();
     assert!(!standalone.log().contains("no transaction log"), "{}", standalone.log());
 }

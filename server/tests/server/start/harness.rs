@@ -16,6 +16,8 @@ use testkit::raw_client;
 pub(crate) use testkit::wait::block_on;
 use testkit::wait::poll_for;
 
+pub(crate) use crate::server::SERVER;
+
 /// Turns off the ports 7000 and 8080, which another test or program may have. Later lines of a
 /// `zoo.cfg` override these.
 pub(crate) const NO_DEFAULT_PORTS: &str = "metricsProvider.httpPort=0\nadmin.enableServer=false\n\
@@ -88,7 +90,7 @@ impl Server {
         let ports = if is_in_namespace() { "" } else { NO_DEFAULT_PORTS };
         let own = format!("dataDir={}\npreAllocSize=1024\n{ports}", directory.display());
         fs::write(&file, own + &process::large_host(zoo_cfg) + zoo_cfg).unwrap();
-        let mut command = process::command(env!("CARGO_BIN_EXE_zab-server"));
+        let mut command = process::command(SERVER);
         command.arg(file);
         Self::with_new_log(command, &home.join(format!("{name}.log")))
     }

@@ -5,9 +5,7 @@ use std::path::Path;
 
 use testkit::process;
 
-use super::harness::{Server, block_on, client_address, enter_network_namespace, quoted};
-
-const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
+use super::harness::{SERVER, Server, block_on, client_address, enter_network_namespace, quoted};
 
 /// Starts a new container, which keeps only `data`.
 fn new_container(home: &Path, image: &str, repair: &str) -> Server {

@@ -13,12 +13,11 @@ use testkit::process::{self, InTime as _, Process};
 use testkit::raw_client::RawClient;
 
 use super::harness::{
-    NO_DEFAULT_PORTS, Server, WAIT_TIMEOUT, client_address, enter_network_namespace, http_get,
-    standalone, wait_for,
+    NO_DEFAULT_PORTS, SERVER, Server, WAIT_TIMEOUT, client_address, enter_network_namespace,
+    http_get, standalone, wait_for,
 };
 use super::tls_fixture::{Fixture, secure_port};
 
-const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging");
 const REQUIRE_SASL: &str = "-Dzookeeper.sessionRequireClientSASLAuth=true";
 
@@ -113,10 +112,8 @@ fn missing_data_directory_gets_the_code_that_stops_the_systemd_unit() {
     for (socket, code) in [("", 1), ("/run/notify", 2)] {
         let mut bash = clean_command("bash");
         bash.arg(installation.0.path().join("bin/zkServer.sh")).arg("start-foreground");
-        assert_eq!(
-            bash.env("NOTIFY_SOCKET", socket).output_in_time().unwrap().status.code(),
-            Some(code)
-        );
+        bash.env("NOTIFY_SOCKET", socket);
+        assert_eq!(bash.output_in_time().unwrap().status.code(), Some(code));
     }
 }
 

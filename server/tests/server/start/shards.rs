@@ -24,7 +24,8 @@ fn shards_or(default: usize) -> usize {
 /// Starts a standalone server that may open 1,024 files.
 fn start(shards: usize, memory_mib: u64, lines: &str) -> Server {
     let lines = format!(
-        "maxClientCnxns=0\nmaxSessionTimeout=600000\nzab.ioShards={shards}\nzab.memoryBytes={}\n{lines}",
+        "maxClientCnxns=0\nmaxSessionTimeout=600000\n4lw.commands.whitelist=*\n\
+         zab.ioShards={shards}\nzab.memoryBytes={}\n{lines}",
         memory_mib << 20
     );
     let mut command = process::command("sh");
@@ -52,7 +53,7 @@ fn sleeps(server: &Server, prefix: &str) -> u64 {
 }
 
 fn try_connect(server: &Server) -> Option<RawClient> {
-    RawClient::connect(([127, 0, 0, 1], server.client_port).into(), 600_000).ok()
+    RawClient::connect(server.address(), 600_000).ok()
 }
 
 /// Opens sessions, which go to the shards in the order of their ids.
@@ -179,8 +180,7 @@ fn top_samples_the_watches_of_the_whole_server() {
     let server = start(shards_or(63), 256, "");
     let mut clients = connect(&server, 63);
     watch(&mut clients, 1000);
-    let response =
-        http_get(&format!("127.0.0.1:{}", server.client_port), api::top::TOP_PATH).unwrap();
+    let response = http_get(&server.address().to_string(), api::top::TOP_PATH).unwrap();
     let body = &response[response.find('{').unwrap()..=response.rfind('}').unwrap()];
     let mut samples = serde_json::from_str::<api::top::Report>(body).unwrap().samples;
     assert_peak_below(&server, 256);

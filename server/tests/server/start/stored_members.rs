@@ -11,9 +11,9 @@ use zab::{Epoch, Epochs};
 
 use self::Form::{OtherIds, OwnWildcard, Plain};
 use self::Outcome::{Refuses, Starts, Warns};
-use super::harness::{NO_DEFAULT_PORTS, Server, client_address, enter_network_namespace, quoted};
-
-const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
+use super::harness::{
+    NO_DEFAULT_PORTS, SERVER, Server, client_address, enter_network_namespace, quoted,
+};
 
 const PREPARE: &str = "for name in hosts nsswitch.conf; do\n\
     file=$(mktemp); mount --bind $file /etc/$name; rm $file\ndone\n\

@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use testkit::pki::{Authority, Identity};
+use testkit::wait::block_on;
 use tls::rustls::crypto::ring::sign::any_supported_type;
 use tls::rustls::pki_types::pem::PemObject as _;
 use tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -11,7 +12,7 @@ use tls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tls::{Certificate, Context, Settings};
 
 use crate::fixture::{
-    PROTOCOLS, assert_error, block_on, connect, handshake, issued, load, path, recorded, settings,
+    PROTOCOLS, assert_error, connect, handshake, issued, load, path, recorded, settings,
 };
 
 fn text(name: &str) -> String {

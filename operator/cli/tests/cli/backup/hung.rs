@@ -25,17 +25,16 @@ struct Relay {
 impl Relay {
     /// With `is_balancer`, only one connection hangs, as behind a load balancer.
     fn start(server: &Server, bytes: usize, is_balancer: bool) -> Self {
-        let (background, budget) =
-            (Background::new().expect("a runtime starts"), Arc::new(AtomicUsize::new(bytes)));
+        let background = Background::new().expect("a runtime starts");
+        let budget = Arc::new(AtomicUsize::new(bytes));
         let (shared, mut is_first) = (Arc::clone(&budget), true);
         let choose = move |_| {
             let has_hung = !std::mem::take(&mut is_first) && shared.load(Ordering::SeqCst) == 0;
             if is_balancer && has_hung { Handling::Forward } else { hang_after(shared.clone()) }
         };
         let forwarder = Forwarder::to(server.address.parse().expect("it is an address"));
-        let address =
-            forwarder.start_with(&background, choose).expect("the port is free").to_string();
-        Self { address, budget, _background: background }
+        let address = forwarder.start_with(&background, choose).expect("the port is free");
+        Self { address: address.to_string(), budget, _background: background }
     }
 }
 
