@@ -6,9 +6,8 @@ use std::path::Path;
 use tempfile::TempDir;
 use testkit::process::{self, InTime as _};
 
-use super::harness::{NO_DEFAULT_PORTS, Server, standalone, three_members};
+use super::harness::{NO_DEFAULT_PORTS, SERVER, Server, standalone, three_members};
 
-const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/store/testdata/java-3.9.5");
 const TRUST: &str = "snapshot.trust.empty=true\n";
 
@@ -33,11 +32,8 @@ fn expect(home: &TempDir, lines: &str, code: i32, text: &str) -> String {
         Vec::from_iter(entries.map(|it| (it.path(), fs::read(it.path()).unwrap())))
     };
     let before = files();
-    let check = process::command(SERVER)
-        .args(["--check", "zoo.cfg"])
-        .current_dir(home)
-        .output_in_time()
-        .unwrap();
+    let mut check = process::command(SERVER);
+    let check = check.args(["--check", "zoo.cfg"]).current_dir(home).output_in_time().unwrap();
     assert_eq!(check.status.code(), Some(code), "{check:?}");
     assert!(String::from_utf8_lossy(&check.stderr).contains(text), "{check:?}");
     assert!(files() == before);
@@ -97,6 +93,8 @@ fn own_log_without_its_data_directory_is_opened_only_if_trusted_and_complete() {
     assert_eq!(znodes(expect(&home, trusted, 0, "")), before);
     lose_data();
     fs::remove_file(logs.join("log.1")).unwrap();
+    // The server would restore the file from its hard link, if it had time to make one.
+    let _ = fs::remove_dir_all(home.path().join("logs/zab-links"));
     expect(&home, trusted, 3, "may lack the start of the history");
 }
 
