@@ -100,7 +100,7 @@ impl Replica {
         let changes_timeout = is_strict && self.config.session_timeout_ms(timeout_ms) != timeout_ms;
         let (is_outdated, is_taken) = match &self.role {
             Role::Looking => return None,
-            Role::Leader(_) => (!self.holds(session, condition), false),
+            Role::Leader(_) => (!self.meets(session, condition), false),
             Role::Learner(learner) => (
                 // An older leader would grant the request unchecked.
                 is_strict && !self.zab.leader_capabilities().contains(Capabilities::CONDITIONS),
@@ -117,7 +117,7 @@ impl Replica {
     }
 
     /// Whether this leader may grant a resumption with `condition`, given its proposals so far.
-    pub(super) fn holds(&self, session: SessionId, condition: Option<Condition>) -> bool {
+    pub(super) fn meets(&self, session: SessionId, condition: Option<Condition>) -> bool {
         condition.is_none_or(|it| {
             (self.logs_moves() || !it.is_strict) && self.recent_writes.allows(session, it)
         })

@@ -179,11 +179,11 @@ impl Replica {
         if !self.passwords.may_revalidate(link, session) {
             return self.answer_revalidation(link, session, false, None, outputs);
         }
-        if self.holds(session, condition) {
+        if self.meets(session, condition) {
             self.flush_session_queue(now, session, outputs);
         }
         // The flush may have proposed a write of the session.
-        if !self.holds(session, condition) {
+        if !self.meets(session, condition) {
             return self.answer_revalidation(link, session, false, condition, outputs);
         }
         let Role::Leader(leader) = &mut self.role else { return };

@@ -59,6 +59,6 @@ impl Observed {
     }
 }
 
-fn require(holds: bool, violation: Violation) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(violation) }
+fn require(is_true: bool, violation: Violation) -> Result<(), Violation> {
+    if is_true { Ok(()) } else { Err(violation) }
 }
