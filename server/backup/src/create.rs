@@ -16,11 +16,15 @@ use crate::layout::{self, Object};
 use crate::manifest::Backup;
 use crate::object_storage::{Store, Upload};
 use crate::retention::LEFTOVER_AGE_MS;
-use crate::source::{self, PATIENCE, Position, Snapshot, SourceServers};
+use crate::source::{self, PATIENCE, Position, ServerInfo, Snapshot, SourceServers};
 use crate::time;
 
-/// How often a backup asks whether a new ensemble has its id.
-const ID_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a backup tries servers that refuse it. Some network plugins admit a new pod only a
+/// moment after it has started, so every pod of a Job would otherwise fail.
+const UNAVAILABLE_WAIT: Duration = Duration::from_secs(5);
+
+/// How often a backup asks whether a server is available, or a new ensemble has its id.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often a backup starts again after its download was interrupted.
 const RESTARTS_MAX: u32 = 4;
@@ -45,12 +49,12 @@ pub async fn create(
     mut on_progress: impl FnMut(u64, u64),
 ) -> Result<Option<Backup>> {
     let prepare = async || {
-        let (started, mut server) = (Instant::now(), source.info().await?);
+        let (mut server, started) = (reach(source).await?, Instant::now());
         while naming.ensemble.is_none()
             && may_get_id(&server)
             && started.elapsed() < ENSEMBLE_ID_WAIT
         {
-            tokio::time::sleep(ID_POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             server = source.info().await?;
         }
         let Destination { catalog, head } =
@@ -71,6 +75,19 @@ pub async fn create(
             result => return result,
         }
         failures += 1;
+    }
+}
+
+/// Describes the preferred server, as soon as one is available.
+async fn reach(source: &SourceServers) -> Result<ServerInfo> {
+    let started = Instant::now();
+    loop {
+        match source.info().await {
+            Err(source::Error::Unavailable(_)) if started.elapsed() < UNAVAILABLE_WAIT => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return Ok(result?),
+        }
     }
 }
 
