@@ -45,7 +45,8 @@ fn wait_for_reason(tenant: &Kubectl, reason: &str) -> Result<()> {
 
 /// Runs `kubectl zab` in the namespace of `kubectl`.
 fn plugin(kubectl: &Kubectl, line: &str) -> Result<String> {
-    let (script, program) = (r#"exec -a kubectl-zab "$0" "$@""#, std::env::var("ZAB_CLI")?);
+    let (script, program) =
+        (r#"exec -a kubectl-zab "$0" "$@""#, e2e::zab_binary().display().to_string());
     let options = ["-c", script, &program, "--namespace", kubectl.namespace()];
     run(TIMEOUT, "bash", &Vec::from_iter(options.into_iter().chain(line.split(' '))))
 }
@@ -123,8 +124,12 @@ fn check_life_cycle(owner: &Kubectl, shop: &Kubectl, bank: &Kubectl) -> Result<(
     plugin(shop, "--zab-user orders create /kept secret")?;
     ensure!(!plugin(bank, "--zab-user orders ls /")?.contains("kept"));
     let shell = ["--namespace=shop", "--zab-user=orders", "shell"];
-    let reconfig =
-        run_with_input(TIMEOUT, &std::env::var("ZAB_CLI")?, &shell, "reconfig -remove 3");
+    let reconfig = run_with_input(
+        TIMEOUT,
+        &e2e::zab_binary().display().to_string(),
+        &shell,
+        "reconfig -remove 3",
+    );
     let refusal = reconfig.err().context("a tenant has changed the members")?.to_string();
     ensure!(refusal.contains("NoAuth"), "{refusal}");
     archive_to_volume(owner, "shared")?;
@@ -154,7 +159,8 @@ fn check_life_cycle(owner: &Kubectl, shop: &Kubectl, bank: &Kubectl) -> Result<(
     wait_for_reason(shop, "TenantNotAllowed")?;
     ensemble["spec"]["bootstrap"] = restore;
     owner.apply(&ensemble.to_string())?;
-    wait_for_reason(shop, "Provisioned")?;
+    owner.run_for(TIMEOUT, &["wait", "zab/shared", "--for=condition=Ready", "--timeout=200s"])?;
+    [shop, bank].into_iter().try_for_each(|tenant| wait_for_reason(tenant, "Provisioned"))?;
     ensure!(plugin(shop, "--zab-user orders get /kept")?.trim() == "secret");
     with_clients(shop, true, || with_clients(bank, false, || Ok(())))?;
 

@@ -13,7 +13,7 @@ use crate::release::{self, NAMESPACE, TIMEOUT, helm};
 fn as_user(kubectl: &Kubectl, line: &str) -> Result<String> {
     let options = ["--namespace", kubectl.namespace(), "--zab-user", "orders"];
     let arguments = Vec::from_iter(options.into_iter().chain(line.split(' ')));
-    run(TIMEOUT, &std::env::var("ZAB_CLI")?, &arguments)
+    run(TIMEOUT, &e2e::zab_binary().display().to_string(), &arguments)
 }
 
 fn apply(kubectl: &Kubectl, kind: &str, name: &str, spec: &Value) -> Result<()> {
@@ -51,7 +51,8 @@ fn check(owner: &Kubectl, tenant: &Kubectl) -> Result<()> {
     apply(owner, "ZabUser", "orders", &json!({ "cluster": "shared" }))?;
     apply(tenant, "ZabUser", "orders", &json!({ "cluster": format!("{NAMESPACE}/shared") }))?;
     for kubectl in [owner, tenant] {
-        let wait = ["wait", "zabuser/orders", "--for=condition=Ready", "--timeout=200s"];
+        let wait =
+            ["wait", "zab/shared", "zabuser/orders", "--for=condition=Ready", "--timeout=200s"];
         kubectl.run_for(TIMEOUT, &wait)?;
         as_user(kubectl, "create /kept data")?;
     }
