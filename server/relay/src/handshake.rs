@@ -7,13 +7,13 @@ use bytes::BytesMut;
 use jute::moves::{self, Message};
 use jute::request::{AuthPacket, SaslToken, xid};
 use jute::response::ConnectResponse;
-use jute::{Decode as _, Encode as _, OpCode, Reader, frame};
+use jute::{Decode as _, Encode as _, OpCode, Reader};
 use sasl::{DigestClient, Service};
 use secrecy::{ExposeSecret as _, SecretString};
 
 use crate::io::{Close, Credentials, Reason};
 use crate::session::{CONNECT_BYTES_MAX, Session};
-use crate::wire::{PREFIX_BYTES, Reply};
+use crate::wire::{PREFIX_BYTES, Reply, take_frame};
 
 /// What the handshake waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,44 +62,45 @@ impl Handshake {
         }
     }
 
-    /// Whether the server has the session, so that waiting for it is better than trying another.
-    pub(crate) fn has_session(&self) -> bool {
-        self.step != Step::Session
+    /// Consumes the connect response. Returns false until it has arrived.
+    pub(crate) fn receive_session(
+        &mut self,
+        session: &mut Session,
+        input: &mut BytesMut,
+        to_client: &mut BytesMut,
+    ) -> Result<bool, Close> {
+        let Some(frame) = take_frame(input, CONNECT_BYTES_MAX)? else { return Ok(false) };
+        self.response = frame;
+        self.step = self.on_session(session, to_client)?;
+        session.timeout_ms = self.connect_response()?.timeout_ms;
+        Ok(true)
     }
 
-    /// Consumes the server's frames up to the end of the handshake. Returns `None` before that end.
+    /// Consumes the later frames up to the end of the handshake. Returns `None` before that end.
     pub(crate) fn receive(
         &mut self,
         session: &mut Session,
         input: &mut BytesMut,
         to_client: &mut BytesMut,
     ) -> Result<Option<Support>, Close> {
-        loop {
-            let limit = match self.step {
-                Step::Done(support) => return Ok(Some(support)),
-                Step::Session => CONNECT_BYTES_MAX,
-                _ => moves::WATCH_BYTES_MAX,
-            };
-            let Some(length) = frame::peek(input, limit)?.map(<[u8]>::len) else { return Ok(None) };
-            let frame = input.split_to(PREFIX_BYTES + length);
-            if self.step == Step::Session {
-                self.response = frame;
-                self.step = self.on_session(session, to_client)?;
-                session.timeout_ms = self.connect_response()?.timeout_ms;
-            } else if let Some(reply) = session.xids.reply(&frame)? {
-                if reply.is_event() && self.step == Step::Restored {
-                    self.has_sent_events = true;
-                    to_client.extend_from_slice(&frame);
-                } else if !reply.is_heartbeat() {
-                    self.step = self.on_reply(session, reply, &frame[reply.header_bytes..])?;
-                }
+        while let Some(frame) = take_frame(input, moves::WATCH_BYTES_MAX)? {
+            let Some(reply) = session.xids.reply(&frame)? else { continue };
+            if reply.is_event() && self.step == Step::Restored {
+                self.has_sent_events = true;
+                to_client.extend_from_slice(&frame);
+            } else if !reply.is_heartbeat() {
+                self.step = self.on_reply(session, reply, &frame[reply.header_bytes..])?;
             }
-            if matches!(self.step, Step::Done(_)) && !session.is_moving() {
-                session.on_granted(&self.connect_response()?);
-                session.first_digests.clone_from(&self.digests);
-                to_client.extend_from_slice(&self.response);
+            if let Step::Done(support) = self.step {
+                if !session.is_moving() {
+                    session.on_granted(&self.connect_response()?);
+                    session.first_digests.clone_from(&self.digests);
+                    to_client.extend_from_slice(&self.response);
+                }
+                return Ok(Some(support));
             }
         }
+        Ok(None)
     }
 
     fn connect_response(&self) -> Result<ConnectResponse<'_>, Close> {

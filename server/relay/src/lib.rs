@@ -5,11 +5,19 @@
 //! itself, so the client's own timeout still protects its locks.
 //!
 //! ```text
-//! Accepting → Waiting → Dialing → Handshaking → Relaying → Closed
-//!                ↑         │           │            │
-//!                ├─────────┴───────────┘ failed     │
-//!                └──────────────────────────────────┘ GoAway, a crash, or silence
+//! Accepting
+//!     ↓                granted
+//! Searching ─────────────────────────────→ Preparing ←───────── granted ──────────┐
+//!  ↑  ↑  ↑                                  │     │                               │
+//!  │  │  └───────────── failed ─────────────┘     ↓                               │
+//!  │  └────────── GoAway, or a crash ───────── Relaying ────── silence ───────→ Silent
+//!  │                                              ↑                              │  │
+//!  │                                              └──── refused, or bytes ───────┘  │
+//!  └─────────────────────── the silent server's connection ends ────────────────────┘
 //! ```
+//!
+//! `Searching` and `Silent` make one attempt after another: `Waiting → Dialing → Asking`. A
+//! four-letter word goes from `Dialing` to `Word`. Every state can end in `Closed`.
 //!
 //! After a server's `GoAway` ([`jute::moves`]), the relay resumes the session on another server and
 //! sends the unanswered requests again. It also does so when the server crashes or goes silent, if
@@ -28,6 +36,8 @@ mod session;
 
 mod handshake;
 mod search;
+
+mod state;
 
 mod relay;
 

@@ -5,17 +5,17 @@ mod silence;
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
-use jute::moves::{self, Condition, Message, Progress};
+use jute::moves::{Condition, Message, Progress, WATCH_BYTES_MAX};
 use jute::{Decode as _, OpCode, frame};
 
 use crate::handshake::{Handshake, Support, unsupported};
 use crate::io::{Action, Close, Credentials, Reason, Settings};
 use crate::members::{TRACKER_REQUEST, hide_client_addresses};
-use crate::reports::Reports;
 use crate::requests::{Found, Requests};
 use crate::search::{Search, move_ms};
 use crate::session::Session;
-use crate::wire::{PREFIX_BYTES, Reply};
+use crate::state::{Attempt, State};
+use crate::wire::{PREFIX_BYTES, Reply, take_frame};
 
 /// The time that a client has to send its connect request, as on a server. A four-letter word may
 /// be idle for as long.
@@ -32,38 +32,6 @@ const AVOID_CLOSED_MS: u64 = 3_000;
 /// lost node out of its Services within this time.
 const AVOID_SILENT_MS: u64 = 60_000;
 
-#[derive(Debug)]
-enum State {
-    /// The client has sent this much of its connect request.
-    Accepting(BytesMut),
-    Waiting {
-        until_ms: u64,
-    },
-    Dialing {
-        until_ms: u64,
-    },
-    Handshaking {
-        until_ms: u64,
-        handshake: Box<Handshake>,
-    },
-    Relaying(Support),
-    /// The server answers a four-letter word, of which these bytes are unwritten.
-    Word(BytesMut),
-    Closed,
-}
-
-/// What the relay needs to continue with a connection that it has set aside.
-#[derive(Debug)]
-struct SilentServer {
-    reports: Reports,
-    /// The bytes from the server that are not processed yet.
-    input: BytesMut,
-    has_answered: bool,
-    /// The bytes of the unanswered requests that the server has got.
-    written_bytes: usize,
-    active_ms: u64,
-}
-
 /// One client connection, and the server connections that serve it in turn.
 ///
 /// After each `on_` call, the caller executes [`next_action`](Self::next_action) until it returns
@@ -74,8 +42,6 @@ pub struct Relay {
     state: State,
     session: Session,
     search: Search,
-    /// The session's server, while it is silent and no other one has granted the session.
-    silent: Option<Box<SilentServer>>,
     requests: Requests,
     /// The server's bytes that are not processed yet.
     from_server: BytesMut,
@@ -109,7 +75,6 @@ impl Relay {
             state: State::Accepting(BytesMut::new()),
             session: Session::default(),
             search: Search::default(),
-            silent: None,
             requests: Requests::default(),
             from_server: BytesMut::new(),
             passing_bytes: 0,
@@ -169,10 +134,9 @@ impl Relay {
     #[must_use]
     pub fn server_output(&self) -> &[u8] {
         match &self.state {
-            State::Handshaking { handshake, .. } => &handshake.output,
-            State::Word(unwritten) => unwritten,
             State::Relaying(_) | State::Closed => self.requests.unwritten(),
-            State::Accepting(_) | State::Waiting { .. } | State::Dialing { .. } => &[],
+            State::Word(unwritten) => unwritten,
+            state => state.handshake().map_or(&[], |handshake| &handshake.output),
         }
     }
 
@@ -182,12 +146,11 @@ impl Relay {
         match &self.state {
             State::Accepting(_) | State::Closed => self.client_active_ms + ACCEPT_TIMEOUT_MS,
             State::Word(_) => self.client_active_ms.max(self.server_active_ms) + ACCEPT_TIMEOUT_MS,
-            State::Handshaking { handshake, .. } if handshake.has_session() => {
-                self.search.deadline_ms
+            State::Searching(attempt) | State::Silent(attempt, _) => {
+                self.search.deadline_ms.min(attempt.until_ms())
             }
-            State::Waiting { until_ms }
-            | State::Dialing { until_ms }
-            | State::Handshaking { until_ms, .. } => self.search.deadline_ms.min(*until_ms),
+            // The server has the session, so waiting for it is better than trying another.
+            State::Preparing(_) => self.search.deadline_ms,
             State::Relaying(_) => self.idle_at_ms().min(self.silent_at_ms().unwrap_or(u64::MAX)),
         }
     }
@@ -223,7 +186,7 @@ impl Relay {
         self.return_to_silent_server(now_ms);
         // A client gives up on a silent server before the proxy does, and is about to come back.
         // A live server answers a ping in each third of the timeout.
-        if matches!(self.state, State::Relaying(_))
+        if self.state.is_relaying()
             && !self.requests.is_empty()
             && now_ms - self.server_active_ms > self.session_timeout_ms() / 2
         {
@@ -235,55 +198,55 @@ impl Relay {
 
     /// Handles the success of [`Action::Dial`]. `random` becomes the nonce of the SASL login.
     pub fn on_server_connected(&mut self, now_ms: u64, login: &Credentials, random: [u8; 16]) {
-        if !matches!(self.state, State::Dialing { .. }) {
+        if !matches!(self.state.attempt(), Some(Attempt::Dialing { .. })) {
             return;
         }
         self.server_active_ms = now_ms;
-        self.state = match is_word(&self.session.opening) {
-            true => State::Word(BytesMut::from(&self.session.opening[..])),
-            false => State::Handshaking {
+        match is_word(&self.session.opening) {
+            true => self.state = State::Word(BytesMut::from(&self.session.opening[..])),
+            false => self.state.set_attempt(Attempt::Asking {
                 until_ms: now_ms + self.search.handshake_ms,
                 handshake: Box::new(Handshake::new(&self.session, login, random)),
-            },
-        };
+            }),
+        }
     }
 
     /// Handles bytes from the server.
     pub fn on_server_input(&mut self, now_ms: u64, bytes: &[u8]) {
         self.server_active_ms = now_ms;
-        match self.state {
-            State::Handshaking { .. } | State::Relaying(_) => {
-                self.from_server.extend_from_slice(bytes);
-                if let Err(failure) = self.receive_replies(now_ms) {
-                    self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
-                }
-                release_if_empty(&mut self.from_server);
+        if self.state.is_relaying() || self.state.handshake().is_some() {
+            self.from_server.extend_from_slice(bytes);
+            if let Err(failure) = self.receive(now_ms) {
+                self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
             }
-            State::Word(_) => {
-                self.expects_close = true;
-                self.to_client.extend_from_slice(bytes);
-            }
-            _ => {}
+            release_if_empty(&mut self.from_server);
+        } else if let State::Word(_) = self.state {
+            self.expects_close = true;
+            self.to_client.extend_from_slice(bytes);
         }
     }
 
     /// Records that the start of [`server_output`](Self::server_output) was written.
     pub fn on_server_written(&mut self, bytes: usize) {
         match &mut self.state {
-            State::Handshaking { handshake, .. } => handshake.output.advance(bytes),
             State::Word(unwritten) => unwritten.advance(bytes),
-            _ => self.requests.on_written(bytes),
+            state => match state.handshake_mut() {
+                Some(handshake) => handshake.output.advance(bytes),
+                None => self.requests.on_written(bytes),
+            },
         }
     }
 
     /// Handles a failed dial, or the end of the server's input. A failed write is neither, because
     /// a `GoAway` may still be unread.
     pub fn on_server_closed(&mut self, now_ms: u64, why: &str) {
-        self.search.has_silent_close |=
-            matches!(&self.state, State::Handshaking { handshake, .. } if !handshake.has_session());
+        self.search.has_silent_close |= self.state.is_asking();
         let failure = match self.state {
-            State::Accepting(_) | State::Waiting { .. } | State::Closed => return,
-            State::Dialing { .. } | State::Handshaking { .. } => Reason::NoServer.because(why),
+            _ if self.state.is_waiting() => return,
+            State::Accepting(_) | State::Closed => return,
+            State::Searching(_) | State::Silent(..) | State::Preparing(_) => {
+                Reason::NoServer.because(why)
+            }
             State::Word(_) if !self.expects_close => Reason::ServerLost.because(why),
             State::Word(_) => return self.close(Reason::Client.because("the server has answered")),
             State::Relaying(_) if self.expects_close => {
@@ -306,13 +269,15 @@ impl Relay {
         match self.state {
             _ if now_ms < self.wake_at_ms() => {}
             State::Relaying(_) if now_ms < self.idle_at_ms() => self.set_server_aside(now_ms),
-            _ if now_ms >= self.search.deadline_ms && self.silent.is_some() => {
+            State::Silent(..) if now_ms >= self.search.deadline_ms => {
                 self.return_to_silent_server(now_ms);
             }
-            State::Waiting { .. } => self.dial(now_ms),
-            State::Dialing { .. } | State::Handshaking { .. } => {
-                self.search.has_abandoned_attempt |=
-                    matches!(self.state, State::Handshaking { .. });
+            _ if self.state.is_waiting() => {
+                let attempt = self.dial(now_ms, false);
+                self.state.set_attempt(attempt);
+            }
+            State::Searching(_) | State::Silent(..) | State::Preparing(_) => {
+                self.search.has_abandoned_attempt |= self.state.handshake().is_some();
                 self.search.on_timeout();
                 let failure = Reason::NoServer.because("the server did not answer in time");
                 self.on_failure(now_ms, failure, AVOID_SILENT_MS);
@@ -343,44 +308,71 @@ impl Relay {
         let Some(session) = session else { return Ok(()) };
         let pipelined = input.split();
         self.session = session;
-        self.start_search(now_ms);
+        self.state = State::Searching(self.start_search(now_ms));
         self.receive_requests(now_ms, &pipelined)
     }
 
-    fn start_search(&mut self, now_ms: u64) {
+    fn start_search(&mut self, now_ms: u64) -> Attempt {
         assert_eq!(self.passing_bytes, 0, "a request whose response has begun is not repeated");
         self.search = Search::new(now_ms, &self.session, self.settings.connect_timeout_ms);
-        self.dial(now_ms);
+        self.dial(now_ms, true)
     }
 
-    fn dial(&mut self, now_ms: u64) {
-        let is_first = !matches!(self.state, State::Waiting { .. });
+    fn dial(&mut self, now_ms: u64, is_first: bool) -> Attempt {
         self.session.start_attempt();
-        self.state = State::Dialing { until_ms: now_ms + self.search.dial_ms };
         self.actions.push_back(Action::Dial { is_first });
+        Attempt::Dialing { until_ms: now_ms + self.search.dial_ms }
+    }
+
+    /// Processes the server's bytes. They may take the relay through several states.
+    fn receive(&mut self, now_ms: u64) -> Result<(), Close> {
+        if self.state.is_asking() {
+            self.receive_session(now_ms)?;
+        }
+        self.prepare(now_ms)?;
+        if self.state.is_relaying() { self.receive_replies(now_ms) } else { Ok(()) }
+    }
+
+    fn receive_session(&mut self, now_ms: u64) -> Result<(), Close> {
+        let Self { state, session, from_server, to_client, .. } = self;
+        let Some(handshake) = state.handshake_mut() else { return Ok(()) };
+        if !handshake.receive_session(session, from_server, to_client)? {
+            return Ok(());
+        }
+        *state = match std::mem::replace(state, State::Closed) {
+            State::Searching(Attempt::Asking { handshake, .. }) => State::Preparing(handshake),
+            // The grant has ended the silent server's connection.
+            State::Silent(Attempt::Asking { handshake, .. }, _) => {
+                self.search.deadline_ms = now_ms + move_ms(session);
+                State::Preparing(handshake)
+            }
+            other => other,
+        };
+        Ok(())
+    }
+
+    fn prepare(&mut self, now_ms: u64) -> Result<(), Close> {
+        let Self { state: State::Preparing(handshake), session, from_server, to_client, .. } = self
+        else {
+            return Ok(());
+        };
+        let Some(support) = handshake.receive(session, from_server, to_client)? else {
+            return Ok(());
+        };
+        if session.is_moving() {
+            let took_ms = now_ms - self.search.started_ms;
+            self.actions
+                .push_back(Action::Moved { took_ms, is_after_crash: session.is_recovering() });
+            session.end_move();
+        }
+        assert!(self.requests.is_unsent(), "a new server gets every unanswered request whole");
+        // A report during the handshake does not cover the watches that were still arriving.
+        session.reports.progress = None;
+        (self.state, self.client_active_ms) = (State::Relaying(support), now_ms);
+        Ok(())
     }
 
     fn receive_replies(&mut self, now_ms: u64) -> Result<(), Close> {
-        let Self { state, session, from_server, to_client, .. } = self;
-        if let State::Handshaking { handshake, .. } = state {
-            let received = handshake.receive(session, from_server, to_client);
-            // The grant has ended the silent server's connection.
-            if handshake.has_session() && self.silent.take().is_some() {
-                self.search.deadline_ms = now_ms + move_ms(session);
-            }
-            let Some(support) = received? else { return Ok(()) };
-            if session.is_moving() {
-                let took_ms = now_ms - self.search.started_ms;
-                self.actions
-                    .push_back(Action::Moved { took_ms, is_after_crash: session.is_recovering() });
-                session.end_move();
-            }
-            assert!(self.requests.is_unsent(), "a new server gets every unanswered request whole");
-            assert!(self.silent.is_none(), "only one server gets requests");
-            // A report during the handshake does not cover the watches that were still arriving.
-            session.reports.progress = None;
-            (self.state, self.client_active_ms) = (State::Relaying(support), now_ms);
-        }
         self.to_client.reserve(self.from_server.len());
         loop {
             let bytes = self.passing_bytes.min(self.from_server.len());
@@ -394,7 +386,9 @@ impl Relay {
             if reply.is_event() || reply.is_heartbeat() {
                 self.passing_bytes = reply.frame_bytes;
             } else if reply.is_move() {
-                let Some(frame) = take_frame(&mut self.from_server)? else { return Ok(()) };
+                let Some(frame) = take_frame(&mut self.from_server, WATCH_BYTES_MAX)? else {
+                    return Ok(());
+                };
                 self.receive_move(now_ms, &frame[reply.header_bytes..])?;
             } else if !self.receive_response(reply)? {
                 return Ok(());
@@ -406,7 +400,9 @@ impl Relay {
     fn receive_response(&mut self, reply: Reply) -> Result<bool, Close> {
         let Found { index, op, body } = self.requests.find(reply)?;
         if op == Some(OpCode::GetData) && body == TRACKER_REQUEST {
-            let Some(frame) = take_frame(&mut self.from_server)? else { return Ok(false) };
+            let Some(frame) = take_frame(&mut self.from_server, WATCH_BYTES_MAX)? else {
+                return Ok(false);
+            };
             frame::write(&mut self.to_client, |out| {
                 out.extend_from_slice(&frame[PREFIX_BYTES..reply.header_bytes]);
                 hide_client_addresses(&frame[reply.header_bytes..], out);
@@ -455,7 +451,7 @@ impl Relay {
         }
         self.requests.rewind()?;
         self.hang_up(AVOID_CLOSED_MS);
-        self.start_search(now_ms);
+        self.state = State::Searching(self.start_search(now_ms));
         Ok(())
     }
 
@@ -463,15 +459,17 @@ impl Relay {
     fn on_failure(&mut self, now_ms: u64, failure: Close, avoid_ms: u64) {
         self.hang_up(avoid_ms);
         let retry = match &self.state {
-            State::Handshaking { handshake, .. } if handshake.has_sent_events => Err(failure),
-            State::Dialing { .. } | State::Handshaking { .. } | State::Word(_) => {
+            State::Preparing(handshake) if handshake.has_sent_events => Err(failure),
+            State::Searching(_) | State::Silent(..) | State::Preparing(_) | State::Word(_) => {
                 self.search.retry_at_ms(now_ms, failure)
             }
             _ => Err(failure),
         };
         match retry {
-            Ok(until_ms) => self.state = State::Waiting { until_ms },
-            Err(_) if self.silent.is_some() => self.return_to_silent_server(now_ms),
+            Ok(until_ms) => self.state.set_attempt(Attempt::Waiting { until_ms }),
+            Err(_) if matches!(self.state, State::Silent(..)) => {
+                self.return_to_silent_server(now_ms);
+            }
             Err(Close { why, .. }) if self.session.is_recovering() => {
                 self.close(Reason::ServerLost.because(format!("the server was lost, and {why}")));
             }
@@ -485,7 +483,6 @@ impl Relay {
     }
 
     fn close(&mut self, close: Close) {
-        self.silent = None;
         match std::mem::replace(&mut self.state, State::Closed) {
             State::Closed => return,
             // The server still gets the last requests, such as `closeSession`.
@@ -499,12 +496,6 @@ impl Relay {
 /// Whether a connection starts with a four-letter word. As a length, that would be over a gigabyte.
 fn is_word(input: &[u8]) -> bool {
     input.first_chunk::<4>().is_some_and(|word| word.iter().all(u8::is_ascii_lowercase))
-}
-
-/// Takes a frame that the proxy must read whole, with its length prefix.
-fn take_frame(input: &mut BytesMut) -> Result<Option<BytesMut>, Close> {
-    let length = frame::peek(input, moves::WATCH_BYTES_MAX)?.map(<[u8]>::len);
-    Ok(length.map(|length| input.split_to(PREFIX_BYTES + length)))
 }
 
 /// An idle connection keeps no buffer.

@@ -94,6 +94,12 @@ impl Xids {
     }
 }
 
+/// Takes a frame that the proxy must read whole, with its length prefix.
+pub(crate) fn take_frame(input: &mut BytesMut, limit: usize) -> Result<Option<BytesMut>, Close> {
+    let length = frame::peek(input, limit)?.map(<[u8]>::len);
+    Ok(length.map(|length| input.split_to(PREFIX_BYTES + length)))
+}
+
 /// Returns the size of the first frame, once its header has arrived.
 fn frame_bytes(input: &[u8], header_bytes: usize, limit: usize) -> Result<Option<usize>, Close> {
     let Some(length) = frame::length(input, limit)? else { return Ok(None) };

@@ -3,10 +3,13 @@
 //! A paused server looks like a lost one. Its connection therefore stays open until another server
 //! has granted the session. If none does, the relay returns to it and keeps waiting.
 
-use super::{AVOID_CLOSED_MS, Relay, SilentServer, State};
+use std::mem::replace;
+
+use super::{AVOID_CLOSED_MS, Relay};
 use crate::handshake::Support;
 use crate::io::Action;
 use crate::reports::Reports;
+use crate::state::{SilentServer, State};
 
 /// How late a server's `Alive` may be. It covers a retransmission, and a CPU limit's throttling.
 const LATE_MS: u64 = 700;
@@ -19,15 +22,15 @@ impl Relay {
     /// Whether the caller should read from the connection that it has set aside.
     #[must_use]
     pub fn wants_silent_server_input(&self) -> bool {
-        self.silent.as_ref().is_some_and(|silent| !silent.has_answered)
+        matches!(&self.state, State::Silent(_, silent) if !silent.has_answered)
     }
 
     /// Handles bytes from the connection that was set aside.
     pub fn on_silent_server_input(&mut self, now_ms: u64, bytes: &[u8]) {
-        let Some(silent) = &mut self.silent else { return };
+        let State::Silent(_, silent) = &mut self.state else { return };
         silent.input.extend_from_slice(bytes);
         (silent.has_answered, silent.active_ms) = (true, now_ms);
-        if self.search.has_abandoned_attempt || matches!(self.state, State::Handshaking { .. }) {
+        if self.search.has_abandoned_attempt || self.state.is_asking() {
             self.search.deadline_ms = self.search.deadline_ms.min(now_ms + UNDECIDED_MS);
         } else {
             self.return_to_silent_server(now_ms);
@@ -36,7 +39,10 @@ impl Relay {
 
     /// Handles the end of the connection that was set aside. The move continues as after a crash.
     pub fn on_silent_server_closed(&mut self) {
-        self.silent = None;
+        self.state = match replace(&mut self.state, State::Closed) {
+            State::Silent(attempt, _) => State::Searching(attempt),
+            other => other,
+        };
     }
 
     /// Returns when the server will count as silent, if the session could move then.
@@ -71,22 +77,25 @@ impl Relay {
         };
         let (input, active_ms) = (std::mem::take(&mut self.from_server), self.server_active_ms);
         let silent = SilentServer { reports, input, has_answered: false, written_bytes, active_ms };
-        (self.silent, self.is_repeating) = (Some(Box::new(silent)), !self.requests.is_empty());
+        self.is_repeating = !self.requests.is_empty();
         // The server may only have paused. A lost one is avoided for longer once a dial fails.
         self.actions.push_back(Action::SetAside { avoid_ms: AVOID_CLOSED_MS });
-        self.start_search(now_ms);
+        self.state = State::Silent(self.start_search(now_ms), Box::new(silent));
         // Without the move, the client would wait until it gives up.
         self.search.deadline_ms = now_ms + self.session_timeout_ms();
     }
 
     /// Ends a move from a silent server, if there is one, as if it had not begun.
     pub(super) fn return_to_silent_server(&mut self, now_ms: u64) {
-        let Some(silent) = self.silent.take() else { return };
+        let silent = match replace(&mut self.state, State::Relaying(Support::Moves)) {
+            State::Silent(_, silent) => silent,
+            other => return self.state = other,
+        };
         assert!(self.requests.is_unsent(), "no other server has got the requests");
         self.session.end_move();
         self.requests.on_written(silent.written_bytes);
         (self.session.reports, self.from_server) = (silent.reports, silent.input);
-        (self.state, self.is_repeating) = (State::Relaying(Support::Moves), false);
+        self.is_repeating = false;
         self.actions.push_back(Action::Return);
         self.on_server_input(now_ms, &[]);
         self.server_active_ms = silent.active_ms;
