@@ -56,6 +56,7 @@ impl Command {
         let settings = Settings {
             connect_timeout_ms: session.connect_timeout.as_millis() as u64,
             request_bytes_max: self.max_request_bytes,
+            ..Settings::default()
         };
         // The addresses of a binding follow the members, and a forwarded port is the only route.
         let options = invocation.connection.clone().with_environment()?;

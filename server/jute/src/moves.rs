@@ -37,6 +37,10 @@ pub const REQUEST_2: &[u8] = b"zab-proxy/2";
 /// The timeout in the connect response if a [`Condition`] does not hold.
 pub const OUTDATED_TIMEOUT_MS: i32 = -1;
 
+/// The session id in that response if the leader has executed a later write of the session. Any
+/// other refusal has 0.
+pub const EXECUTED_SESSION_ID: i64 = -1;
+
 /// The highest [`Condition::attempt`]. A move ends long before it has made as many.
 const ATTEMPT_MAX: i32 = 255;
 
@@ -194,7 +198,8 @@ pub enum Message<'a> {
     WatchChanged(Watch<'a>, bool),
     /// The server could give up the connection at this point of its output.
     Progress(Progress),
-    /// The server closes the connection on purpose, so the proxy must not move its session.
+    /// The server closes the connection on purpose, so the proxy must not move its session. A
+    /// server that is cut off closes its connections without this message.
     Closing,
     /// The server is running, and says so again within this many milliseconds.
     Alive(i64),

@@ -34,6 +34,14 @@ pub(crate) enum Support {
     None,
 }
 
+/// A connect response that is no plain failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    Granted,
+    /// The leader refuses the move, because it has executed an unanswered write.
+    Executed,
+}
+
 #[derive(Debug)]
 pub(crate) struct Handshake {
     step: Step,
@@ -62,18 +70,24 @@ impl Handshake {
         }
     }
 
-    /// Consumes the connect response. Returns false until it has arrived.
+    /// Consumes the connect response. Returns `None` until it has arrived.
     pub(crate) fn receive_session(
         &mut self,
         session: &mut Session,
         input: &mut BytesMut,
         to_client: &mut BytesMut,
-    ) -> Result<bool, Close> {
-        let Some(frame) = take_frame(input, CONNECT_BYTES_MAX)? else { return Ok(false) };
+    ) -> Result<Option<Answer>, Close> {
+        let Some(frame) = take_frame(input, CONNECT_BYTES_MAX)? else { return Ok(None) };
         self.response = frame;
+        let ConnectResponse { timeout_ms, session_id, .. } = self.connect_response()?;
+        if (timeout_ms, session_id) == (moves::OUTDATED_TIMEOUT_MS, moves::EXECUTED_SESSION_ID)
+            && session.is_recovering()
+        {
+            return Ok(Some(Answer::Executed));
+        }
         self.step = self.on_session(session, to_client)?;
-        session.timeout_ms = self.connect_response()?.timeout_ms;
-        Ok(true)
+        session.timeout_ms = timeout_ms;
+        Ok(Some(Answer::Granted))
     }
 
     /// Consumes the later frames up to the end of the handshake. Returns `None` before that end.

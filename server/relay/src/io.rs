@@ -10,12 +10,15 @@ pub struct Settings {
     pub connect_timeout_ms: u64,
     /// The size of the largest request. The servers apply their own limit too.
     pub request_bytes_max: usize,
+    /// How long a server may be silent while it owes the response to an executed write.
+    pub silence_ms_max: u64,
 }
 
-/// The request limit is the largest that a server has by default, for ClickHouse's reads.
+/// The request limit is the largest that a server has by default, for ClickHouse's reads. The
+/// silence is longer than an ordinary pause of a server.
 impl Default for Settings {
     fn default() -> Self {
-        Self { connect_timeout_ms: 10_000, request_bytes_max: 32 << 20 }
+        Self { connect_timeout_ms: 10_000, request_bytes_max: 32 << 20, silence_ms_max: 6_000 }
     }
 }
 

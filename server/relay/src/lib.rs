@@ -6,14 +6,17 @@
 //!
 //! ```text
 //! Accepting
-//!     ↓                granted
-//! Searching ─────────────────────────────→ Preparing ←───────── granted ──────────┐
-//!  ↑  ↑  ↑                                  │     │                               │
-//!  │  │  └───────────── failed ─────────────┘     ↓                               │
-//!  │  └────────── GoAway, or a crash ───────── Relaying ────── silence ───────→ Silent
-//!  │                                              ↑                              │  │
-//!  │                                              └──── refused, or bytes ───────┘  │
-//!  └─────────────────────── the silent server's connection ends ────────────────────┘
+//!     ↓              granted
+//! Searching ───────────────────────→ Preparing ←──────────── granted ────────────┐
+//!  ↑  ↑  ↑                            │     │                                    │
+//!  │  │  └────────── failed ──────────┘     ↓                                    │
+//!  │  └─────── GoAway, or a crash ────── Relaying ───────── silence ─────────→ Silent
+//!  │                                      ↑   ↑                               │  │  │
+//!  │                                bytes │   └─ bytes, or any other refusal ─┘  │  │
+//!  │                                      │                                      │  │
+//!  ├───────────── a crash ──────────── Overdue ←──── a write was executed ───────┘  │
+//!  │                                      └─ silence for 6 s → Closed               │
+//!  └───────────────────────── a crash of the silent server ─────────────────────────┘
 //! ```
 //!
 //! `Searching` and `Silent` make one attempt after another: `Waiting → Dialing → Asking`. A
@@ -22,7 +25,8 @@
 //! After a server's `GoAway` ([`jute::moves`]), the relay resumes the session on another server and
 //! sends the unanswered requests again. It also does so when the server crashes or goes silent, if
 //! its last report describes all that the client has got, and the leader confirms that none of
-//! those requests was executed. Otherwise a crash closes the client's connection.
+//! those requests was executed. Otherwise a crash closes the client's connection. A server that is
+//! cut off from the others ends its connections as a crash does.
 
 mod io;
 mod members;

@@ -8,7 +8,7 @@ use bytes::{Buf as _, BytesMut};
 use jute::moves::{Condition, Message, Progress, WATCH_BYTES_MAX};
 use jute::{Decode as _, OpCode, frame};
 
-use crate::handshake::{Handshake, Support, unsupported};
+use crate::handshake::{Answer, Handshake, Support, unsupported};
 use crate::io::{Action, Close, Credentials, Reason, Settings};
 use crate::members::{TRACKER_REQUEST, hide_client_addresses};
 use crate::requests::{Found, Requests};
@@ -31,6 +31,9 @@ const AVOID_CLOSED_MS: u64 = 3_000;
 /// How long a server is avoided after it was silent. Trying it costs a timeout. Kubernetes takes a
 /// lost node out of its Services within this time.
 const AVOID_SILENT_MS: u64 = 60_000;
+
+/// Why no attempt to move the session can succeed.
+const EXECUTED: &str = "the leader has executed a write whose response is missing";
 
 /// One client connection, and the server connections that serve it in turn.
 ///
@@ -134,7 +137,7 @@ impl Relay {
     #[must_use]
     pub fn server_output(&self) -> &[u8] {
         match &self.state {
-            State::Relaying(_) | State::Closed => self.requests.unwritten(),
+            State::Relaying(_) | State::Overdue { .. } | State::Closed => self.requests.unwritten(),
             State::Word(unwritten) => unwritten,
             state => state.handshake().map_or(&[], |handshake| &handshake.output),
         }
@@ -152,6 +155,7 @@ impl Relay {
             // The server has the session, so waiting for it is better than trying another.
             State::Preparing(_) => self.search.deadline_ms,
             State::Relaying(_) => self.idle_at_ms().min(self.silent_at_ms().unwrap_or(u64::MAX)),
+            State::Overdue { until_ms } => self.idle_at_ms().min(*until_ms),
         }
     }
 
@@ -214,6 +218,9 @@ impl Relay {
     /// Handles bytes from the server.
     pub fn on_server_input(&mut self, now_ms: u64, bytes: &[u8]) {
         self.server_active_ms = now_ms;
+        if let State::Overdue { .. } = self.state {
+            self.state = State::Relaying(Support::Moves);
+        }
         if self.state.is_relaying() || self.state.handshake().is_some() {
             self.from_server.extend_from_slice(bytes);
             if let Err(failure) = self.receive(now_ms) {
@@ -252,13 +259,15 @@ impl Relay {
             State::Relaying(_) if self.expects_close => {
                 return self.close(Reason::Client.because("the client closed its session"));
             }
-            State::Relaying(Support::Moves) => match self.session.reports.progress {
-                Some(progress) if !self.is_repeating => {
-                    let Err(close) = self.recover(now_ms, progress) else { return };
-                    Reason::ServerLost.because(format!("{why}, and {}", close.why))
+            State::Relaying(Support::Moves) | State::Overdue { .. } => {
+                match self.session.reports.progress {
+                    Some(progress) if !self.is_repeating => {
+                        let Err(close) = self.recover(now_ms, progress) else { return };
+                        Reason::ServerLost.because(format!("{why}, and {}", close.why))
+                    }
+                    _ => Reason::ServerLost.because(why),
                 }
-                _ => Reason::ServerLost.because(why),
-            },
+            }
             State::Relaying(Support::None) => unsupported(),
         };
         self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
@@ -269,6 +278,11 @@ impl Relay {
         match self.state {
             _ if now_ms < self.wake_at_ms() => {}
             State::Relaying(_) if now_ms < self.idle_at_ms() => self.set_server_aside(now_ms),
+            State::Overdue { .. } => {
+                self.hang_up(AVOID_SILENT_MS);
+                let why = format!("the server stayed silent, and {EXECUTED}");
+                self.close(Reason::ServerLost.because(why));
+            }
             State::Silent(..) if now_ms >= self.search.deadline_ms => {
                 self.return_to_silent_server(now_ms);
             }
@@ -330,14 +344,20 @@ impl Relay {
             self.receive_session(now_ms)?;
         }
         self.prepare(now_ms)?;
-        if self.state.is_relaying() { self.receive_replies(now_ms) } else { Ok(()) }
+        if let State::Relaying(_) = self.state { self.receive_replies(now_ms) } else { Ok(()) }
     }
 
     fn receive_session(&mut self, now_ms: u64) -> Result<(), Close> {
         let Self { state, session, from_server, to_client, .. } = self;
         let Some(handshake) = state.handshake_mut() else { return Ok(()) };
-        if !handshake.receive_session(session, from_server, to_client)? {
-            return Ok(());
+        match handshake.receive_session(session, from_server, to_client)? {
+            None => return Ok(()),
+            Some(Answer::Granted) => {}
+            Some(Answer::Executed) if matches!(state, State::Silent(..)) => {
+                self.await_response(now_ms);
+                return Ok(());
+            }
+            Some(Answer::Executed) => return Err(Reason::SessionChanged.because(EXECUTED)),
         }
         *state = match std::mem::replace(state, State::Closed) {
             State::Searching(Attempt::Asking { handshake, .. }) => State::Preparing(handshake),
@@ -486,7 +506,7 @@ impl Relay {
         match std::mem::replace(&mut self.state, State::Closed) {
             State::Closed => return,
             // The server still gets the last requests, such as `closeSession`.
-            State::Relaying(_) => {}
+            State::Relaying(_) | State::Overdue { .. } => {}
             _ => self.requests = Requests::default(),
         }
         self.actions.push_back(Action::Close(close));

@@ -16,6 +16,11 @@ pub(crate) enum State {
     Relaying(Support),
     /// The session's server is silent. It keeps the session until an attempt is granted.
     Silent(Attempt, Box<SilentServer>),
+    /// Like `Relaying`, but the server is still silent, and the leader has executed a write to
+    /// which only this server can respond.
+    Overdue {
+        until_ms: u64,
+    },
     /// The server answers a four-letter word, of which these bytes are unwritten.
     Word(BytesMut),
     Closed,
@@ -87,7 +92,7 @@ impl State {
 
     /// Whether the client's requests go to a server.
     pub(crate) fn is_relaying(&self) -> bool {
-        matches!(self, Self::Relaying(_))
+        matches!(self, Self::Relaying(_) | Self::Overdue { .. })
     }
 
     pub(crate) fn handshake(&self) -> Option<&Handshake> {

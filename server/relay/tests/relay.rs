@@ -47,9 +47,13 @@ fn message(message: &Message<'_>) -> Vec<u8> {
 }
 
 fn granted(timeout_ms: i32) -> Vec<u8> {
+    connect_response(timeout_ms, 5)
+}
+
+fn connect_response(timeout_ms: i32, session_id: i64) -> Vec<u8> {
     let (password, read_only) = (Some(&[7; 16][..]), Trailing(None));
     let response =
-        ConnectResponse { protocol_version: 0, timeout_ms, session_id: 5, password, read_only };
+        ConnectResponse { protocol_version: 0, timeout_ms, session_id, password, read_only };
     frame(&[&response.to_bytes()])
 }
 
@@ -284,6 +288,30 @@ fn silent_server_keeps_the_session_unless_another_one_grants_it() {
         assert_eq!(it.sent(), write(2));
         let rest = &response[if end.starts_with("answer") { 3 } else { 0 }..];
         assert_eq!(it.server(rest), response);
+    }
+}
+
+#[test]
+fn silent_server_is_given_up_only_after_the_leader_has_reported_a_write() {
+    const EXECUTED: i64 = moves::EXECUTED_SESSION_ID;
+    // In the last row, the refusal ends a pause of the whole network.
+    for (session_id, refused_ms, answers, closed_ms) in [
+        (EXECUTED, 1_200, false, 6_000),
+        (EXECUTED, 1_200, true, 19_200),
+        (0, 1_200, false, 19_200),
+        (EXECUTED, 8_000, false, 12_000),
+    ] {
+        let mut it = Fixture::with_silent_server();
+        it.connect();
+        it.now_ms = refused_ms;
+        it.server(&connect_response(moves::OUTDATED_TIMEOUT_MS, session_id));
+        assert_eq!((it.last_action(), it.client(&write(2))), (Some(Action::Return), write(2)));
+        if answers {
+            assert_eq!(it.server(&reply(1, 78, b"ok")), reply(1, 78, b"ok"));
+        }
+        it.wait();
+        let reason = if closed_ms == 19_200 { Reason::Idle } else { Reason::ServerLost };
+        assert_eq!((it.now_ms, it.closed()), (closed_ms, Some(reason)));
     }
 }
 

@@ -73,6 +73,8 @@ pub enum PeerMessage {
         valid: bool,
         /// The condition that decided the result.
         checked: Option<Condition>,
+        /// Whether that condition fails because the session has a later write.
+        is_executed: bool,
     },
     /// SYNC, from leader to learner: the response to the oldest `sync` forwarded on this link.
     Sync,
@@ -451,6 +453,8 @@ pub enum ShardOutput {
     Outdated {
         /// The connection to respond on.
         client: Client,
+        /// Whether the leader has said that the session has a later write.
+        is_executed: bool,
     },
     /// This server cannot tell whether a session is alive. The shard closes the connection without
     /// a response, so that the client tries another server.
@@ -503,6 +507,11 @@ pub enum ShardOutput {
         /// The session.
         session: SessionId,
     },
+    /// A local session may have become global, so that a proxy can move it from now on.
+    SessionUpgraded {
+        /// The session.
+        session: SessionId,
+    },
     /// The server starts serving clients. The shard resumes the connections that it holds.
     Serving {
         /// The generation of the tree that shards may read. See [`DataTree::generation`].
@@ -541,7 +550,7 @@ impl ShardOutput {
     pub fn shard(&self) -> Option<ShardId> {
         match self {
             Self::Refused { client }
-            | Self::Outdated { client }
+            | Self::Outdated { client, .. }
             | Self::Undecided { client }
             | Self::Reply { client, .. }
             | Self::ReadResponses { client, .. }
@@ -552,6 +561,7 @@ impl ShardOutput {
             | Self::SessionExpired { .. }
             | Self::SessionClosed { .. }
             | Self::SessionMoved { .. }
+            | Self::SessionUpgraded { .. }
             | Self::Serving { .. }
             | Self::ServingReadOnly { .. }
             | Self::Holding

@@ -99,12 +99,12 @@ pub fn encode(message: &PeerMessage, to: RemoteRole, out: &mut BytesMut) {
         PeerMessage::Revalidate { session, timeout_ms, condition } => {
             let touch = SessionTouch { session_id: session.0, timeout_ms: *timeout_ms };
             with(PacketType::Revalidate, &touch, out);
-            add_condition(*condition, out);
+            add_condition(*condition, false, out);
         }
-        PeerMessage::Revalidated { session, valid, checked } => {
+        PeerMessage::Revalidated { session, valid, checked, is_executed } => {
             let answer = RevalidateAnswer { session_id: session.0, valid: *valid };
             with(PacketType::Revalidate, &answer, out);
-            add_condition(*checked, out);
+            add_condition(*checked, *is_executed, out);
         }
         PeerMessage::Sync => bare(PacketType::Sync, 0).encode(out),
         PeerMessage::AckEpoch { current, last, passwords } => {
@@ -136,21 +136,27 @@ const PASSWORDS_SCHEME: &str = "session-passwords";
 /// The auth scheme under which REVALIDATE carries a [`Condition`], with commas between its fields.
 const CONDITION_SCHEME: &str = "condition";
 
-fn add_condition(condition: Option<Condition>, out: &mut BytesMut) {
+/// The field that follows those if a write contradicts the condition. Not every server reads it.
+const EXECUTED_FIELD: &str = ",executed";
+
+fn add_condition(condition: Option<Condition>, is_executed: bool, out: &mut BytesMut) {
     if let Some(Condition { after, attempt, is_strict }) = condition {
-        add_identity(CONDITION_SCHEME, &format!("{after},{attempt},{is_strict}"), out);
+        let executed = if is_executed { EXECUTED_FIELD } else { "" };
+        add_identity(CONDITION_SCHEME, &format!("{after},{attempt},{is_strict}{executed}"), out);
     }
 }
 
-/// Returns the condition in an identity list. One that is malformed counts as absent.
-fn decode_condition(identities: Option<Vec<Id<'_>>>) -> Option<Condition> {
+/// Returns the condition in an identity list, and whether it has [`EXECUTED_FIELD`]. One that is
+/// malformed counts as absent.
+fn decode_condition(identities: Option<Vec<Id<'_>>>) -> Option<(Condition, bool)> {
     let found = identities?.into_iter().find(|it| it.scheme == CONDITION_SCHEME)?;
     let mut fields = found.id.split(',');
-    Some(Condition {
+    let condition = Condition {
         after: fields.next()?.parse().ok()?,
         attempt: fields.next()?.parse().ok()?,
         is_strict: fields.next()?.parse().ok()?,
-    })
+    };
+    Some((condition, found.id.contains(EXECUTED_FIELD)))
 }
 
 /// Replaces the null identity list that ends the last packet in `out` with one identity.
@@ -502,9 +508,10 @@ pub(crate) fn decode_request(
 
 fn decode_revalidate(
     data: &[u8],
-    condition: Option<Condition>,
+    condition: Option<(Condition, bool)>,
     from: RemoteRole,
 ) -> Result<PeerMessage, DecodeError> {
+    let (condition, is_executed) = condition.map_or((None, false), |it| (Some(it.0), it.1));
     Ok(match from {
         RemoteRole::Learner => {
             let touch = SessionTouch::decode_all(data)?;
@@ -514,7 +521,12 @@ fn decode_revalidate(
         RemoteRole::Leader => {
             let answer = RevalidateAnswer::decode_all(data)?;
             let session = SessionId(answer.session_id);
-            PeerMessage::Revalidated { session, valid: answer.valid, checked: condition }
+            PeerMessage::Revalidated {
+                session,
+                valid: answer.valid,
+                checked: condition,
+                is_executed,
+            }
         }
     })
 }

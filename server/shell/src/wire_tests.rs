@@ -155,7 +155,7 @@ fn broadcast() -> Vec<Golden> {
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 ffffffff",
         ),
         (
-            PeerMessage::Revalidated { session, valid: true, checked: None },
+            PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false },
             Learner,
             "00000006 ffffffffffffffff 00000009 01000000000000ab 01 ffffffff",
         ),
@@ -168,6 +168,17 @@ fn broadcast() -> Vec<Golden> {
             Leader,
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 \
              00000001 00000009 636f6e646974696f6e 00000008 372c312c74727565",
+        ),
+        (
+            PeerMessage::Revalidated {
+                session,
+                valid: false,
+                checked: Some(Condition { after: 7, attempt: 1, is_strict: true }),
+                is_executed: true,
+            },
+            Learner,
+            "00000006 ffffffffffffffff 00000009 01000000000000ab 00 \
+             00000001 00000009 636f6e646974696f6e 00000011 372c312c747275652c6578656375746564",
         ),
         (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
     ]

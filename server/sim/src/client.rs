@@ -14,6 +14,7 @@ use jute::request::{AuthPacket, ConnectRequest, RequestHeader, SetWatches, SetWa
 use jute::{OpCode, OpKind, Trailing};
 use testkit::Random;
 
+pub use self::proxy::ProxyCounts;
 pub(crate) use self::proxy::{Proxy, SilentLink};
 use crate::feature::Feature;
 use crate::model::{Identity, WriteRequest};

@@ -63,6 +63,7 @@ mod run;
 mod scenario;
 mod search;
 
+pub use client::ProxyCounts;
 pub use coverage::{Coverage, Role};
 pub use feature::Feature;
 pub use injected_bugs::{BugSpec, INJECTED_BUGS, InjectedBug, Needs};

@@ -9,6 +9,7 @@ use zab::MemberStatus;
 
 use crate::check::name;
 use crate::client::Client;
+use crate::client::ProxyCounts;
 use crate::coverage::{Coverage, RunProperty};
 use crate::host::Process;
 use crate::options::Options;
@@ -48,14 +49,8 @@ pub struct Summary {
     pub committed: u64,
     /// The number of responses that clients received.
     pub responses: u64,
-    /// The number of sessions that a proxy moved unnoticed.
-    pub moves: u64,
-    /// The number of those whose server had sent no `GoAway`.
-    pub moves_after_crashes: u64,
-    /// The number of those whose server was only silent.
-    pub moves_from_silence: u64,
-    /// The number of times that a proxy returned to a silent server.
-    pub returns: u64,
+    /// What the proxies have done.
+    pub proxies: ProxyCounts,
     /// The number of injected faults.
     pub faults: u64,
     /// The number of starts that failed because of the disk's content.
@@ -103,16 +98,14 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Violation> {
 }
 
 fn summary(world: &World, recovery_us: Time) -> Summary {
-    let proxies = || world.clients.iter().flat_map(|it| &it.proxy);
+    let mut proxies = ProxyCounts::default();
+    world.clients.iter().flat_map(|it| &it.proxy).for_each(|it| proxies += it.counts);
     Summary {
         steps: world.steps,
         virtual_us: world.now,
         committed: world.check.committed_len() as u64,
         responses: world.responses,
-        moves: proxies().map(|it| it.moves).sum(),
-        moves_after_crashes: proxies().map(|it| it.moves_after_crashes).sum(),
-        moves_from_silence: proxies().map(|it| it.moves_from_silence).sum(),
-        returns: proxies().map(|it| it.returns).sum(),
+        proxies,
         faults: world.faults,
         refused_starts: world.refused_starts,
         undetectable_losses: world.undetectable_losses,

@@ -1,7 +1,8 @@
 //! Tries to move a session away from a silent server, without giving that server up.
 //!
 //! A paused server looks like a lost one. Its connection therefore stays open until another server
-//! has granted the session. If none does, the relay returns to it and keeps waiting.
+//! has granted the session. If none does, the relay returns to it and keeps waiting. That wait has a
+//! limit only if the leader has executed a write, because no later attempt can succeed then.
 
 use std::mem::replace;
 
@@ -83,6 +84,19 @@ impl Relay {
         self.state = State::Silent(self.start_search(now_ms), Box::new(silent));
         // Without the move, the client would wait until it gives up.
         self.search.deadline_ms = now_ms + self.session_timeout_ms();
+    }
+
+    /// Returns to the silent server for a limited time, after the leader has reported a write.
+    pub(super) fn await_response(&mut self, now_ms: u64) {
+        let is_still_silent = self.wants_silent_server_input();
+        self.return_to_silent_server(now_ms);
+        if is_still_silent {
+            // A late refusal may follow a pause of the whole network. The old connection then
+            // needs time for its retransmissions.
+            let limit_ms = self.settings.silence_ms_max;
+            let until_ms = (self.server_active_ms + limit_ms).max(now_ms + limit_ms * 2 / 3);
+            self.state = State::Overdue { until_ms };
+        }
     }
 
     /// Ends a move from a silent server, if there is one, as if it had not begun.

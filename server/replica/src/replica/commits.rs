@@ -10,6 +10,7 @@ use zab::{AppendId, Configurations, LinkId, MemberStatus, Message, RunKind, Zxid
 use super::local_sessions::correct_local_error;
 use super::{Replica, Role};
 use crate::audit::AuditEvent;
+use crate::config::LocalSessions;
 use crate::config::Mode;
 use crate::io::{
     Changes, LogTask, Now, Outcome, Output, PeerMessage, PeerTask, Report, ShardOutput,
@@ -250,7 +251,7 @@ impl Replica {
         let changes = Changes::take(&mut self.changes);
         self.prep.applied(zxid.0);
         outputs.push(Output::Shard(ShardOutput::Applied { zxid, changes }));
-        self.update_session_state(now, header);
+        self.update_session_state(now, header, outputs);
         self.answer(now, header, result, outputs);
         if header.op == OpCode::CloseSession {
             let session = SessionId(header.client_id);
@@ -315,17 +316,27 @@ impl Replica {
         answered
     }
 
-    fn update_session_state(&mut self, now: Now, header: &TxnHeader) {
+    fn update_session_state(&mut self, now: Now, header: &TxnHeader, outputs: &mut Vec<Output>) {
         let session = SessionId(header.client_id);
         // The leader closes a local session when its client tries to resume it on another server.
         if header.op == OpCode::CloseSession {
             self.local_sessions.remove(session);
         }
         match (header.op, &mut self.role) {
-            // The session has been tracked since it was proposed. Restart its timeout, because its
-            // client has been waiting for the response.
-            (OpCode::CreateSession, Role::Leader(leader)) => {
-                leader.tracker.touch(now.monotonic, session);
+            (OpCode::CreateSession, role) => {
+                match role {
+                    // The session has been tracked since it was proposed. Restart its timeout,
+                    // because its client has been waiting for the response.
+                    Role::Leader(leader) => {
+                        leader.tracker.touch(now.monotonic, session);
+                    }
+                    // The session's timeout is now in the tree.
+                    Role::Learner(learner) => learner.forget_grant(session),
+                    Role::Looking => {}
+                }
+                if self.config.features.local_sessions == LocalSessions::Upgradable {
+                    outputs.push(Output::Shard(ShardOutput::SessionUpgraded { session }));
+                }
             }
             // An upgrade of a local session may follow the close, and that session must expire too.
             (OpCode::CloseSession, Role::Leader(leader))
@@ -335,10 +346,6 @@ impl Replica {
             }
             (OpCode::CloseSession, Role::Learner(learner)) => {
                 learner.writes.unbind(session);
-                learner.forget_grant(session);
-            }
-            // The session's timeout is now in the tree.
-            (OpCode::CreateSession, Role::Learner(learner)) => {
                 learner.forget_grant(session);
             }
             _ => {}

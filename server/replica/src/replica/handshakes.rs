@@ -110,8 +110,9 @@ impl Replica {
                     || (is_strict && learner.writes.owns(session)),
             ),
         };
+        let is_executed = is_outdated && self.has_executed(session, condition);
         match is_outdated {
-            true => Some(ShardOutput::Outdated { client }),
+            true => Some(ShardOutput::Outdated { client, is_executed }),
             false => (is_taken || changes_timeout).then_some(ShardOutput::Undecided { client }),
         }
     }
@@ -121,6 +122,12 @@ impl Replica {
         condition.is_none_or(|it| {
             (self.logs_moves() || !it.is_strict) && self.recent_writes.allows(session, it)
         })
+    }
+
+    /// Whether this server leads, and has proposed a write that contradicts `condition`.
+    pub(super) fn has_executed(&self, session: SessionId, condition: Option<Condition>) -> bool {
+        matches!(self.role, Role::Leader(_))
+            && condition.is_some_and(|it| self.recent_writes.has_later_write(session, it))
     }
 
     /// Whether a transaction shows each resumption under this leader.

@@ -83,8 +83,8 @@ impl Replica {
             PeerMessage::Revalidate { session, timeout_ms, condition } => {
                 self.revalidate(now, link, session, timeout_ms, condition, outputs);
             }
-            PeerMessage::Revalidated { session, valid, checked } => {
-                self.on_revalidated(session, valid, checked, outputs);
+            PeerMessage::Revalidated { session, valid, checked, is_executed } => {
+                self.on_revalidated(session, valid, checked, is_executed, outputs);
             }
             PeerMessage::Sync => {
                 let Role::Learner(learner) = &mut self.role else {
@@ -132,6 +132,7 @@ impl Replica {
         session: SessionId,
         valid: bool,
         checked: Option<Condition>,
+        is_executed: bool,
         outputs: &mut Vec<Output>,
     ) {
         let Role::Learner(learner) = &mut self.role else { return };
@@ -145,7 +146,9 @@ impl Replica {
             // During a leadership transfer, the response may be that to a later handshake.
             return outputs.push(Output::Shard(
                 match is_unproven || checked == connect.condition {
-                    true => ShardOutput::Outdated { client },
+                    true => {
+                        ShardOutput::Outdated { client, is_executed: is_executed && !is_unproven }
+                    }
                     false => ShardOutput::Undecided { client },
                 },
             ));
@@ -218,12 +221,13 @@ impl Replica {
         checked: Option<Condition>,
         outputs: &mut Vec<Output>,
     ) {
+        let is_executed = !valid && self.has_executed(session, checked);
         let Role::Leader(leader) = &mut self.role else { return };
         let barrier = Barrier { after: self.zab.last_logged(), round: None };
         leader.deferred.push_message(
             link,
             barrier,
-            PeerMessage::Revalidated { session, valid, checked },
+            PeerMessage::Revalidated { session, valid, checked, is_executed },
         );
         self.release_messages(link, self.zab.committed(), outputs);
     }

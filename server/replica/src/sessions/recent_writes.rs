@@ -25,8 +25,16 @@ pub(crate) struct RecentWrites {
 struct Entry {
     zxid: i64,
     session: i64,
-    /// The attempt of a proxy's move, or `None` for a write or a client's own resumption.
-    attempt: Option<i32>,
+    xid: i32,
+    /// Whether the transaction only records a resumption.
+    is_moved: bool,
+}
+
+impl Entry {
+    /// Returns the attempt of a proxy's move, or `None` for a write or a client's own resumption.
+    fn attempt(&self) -> Option<i32> {
+        Condition::attempt_of(self.xid).filter(|_| self.is_moved)
+    }
 }
 
 impl RecentWrites {
@@ -52,8 +60,7 @@ impl RecentWrites {
         {
             self.complete_after = oldest.zxid;
         }
-        let attempt = if is_moved { Condition::attempt_of(cxid) } else { None };
-        self.entries.push_back(Entry { zxid, session: client_id, attempt });
+        self.entries.push_back(Entry { zxid, session: client_id, xid: cxid, is_moved });
     }
 
     /// Forgets the transactions that the log has lost.
@@ -64,10 +71,19 @@ impl RecentWrites {
 
     /// Whether no transaction contradicts `condition`. An unknown one contradicts a strict one.
     pub(crate) fn allows(&self, session: SessionId, condition: Condition) -> bool {
-        let later = self.entries.iter().rev().take_while(|it| it.zxid > condition.after);
-        let mut own = later.filter(|it| it.session == session.0);
+        let mut later = self.later(session, condition);
         (!condition.is_strict || condition.after >= self.complete_after)
-            && own.all(|it| it.attempt.is_some_and(|attempt| attempt < condition.attempt))
+            && later.all(|it| it.attempt().is_some_and(|attempt| attempt < condition.attempt))
+    }
+
+    /// Whether a write is known to contradict `condition`. A failed one counts too.
+    pub(crate) fn has_later_write(&self, session: SessionId, condition: Condition) -> bool {
+        self.later(session, condition).any(|it| !is_move_xid(it.xid))
+    }
+
+    fn later(&self, session: SessionId, condition: Condition) -> impl Iterator<Item = &Entry> {
+        let all = self.entries.iter().rev().take_while(move |it| it.zxid > condition.after);
+        all.filter(move |it| it.session == session.0)
     }
 }
 
@@ -91,6 +107,7 @@ mod tests {
     fn strict_condition_fails_before_the_oldest_known_transaction() {
         let mut writes = RecentWrites::after(Zxid(5));
         assert!(!writes.allows(SessionId(1), condition(4, 0)));
+        assert!(!writes.has_later_write(SessionId(1), condition(4, 0)));
         assert!(writes.allows(SessionId(1), Condition { is_strict: false, ..condition(4, 0) }));
         (6..=6 + LEN_MAX as i64).for_each(|zxid| push(&mut writes, 2, 7, zxid, ErrorCode::NoNode));
         assert_eq!([5, 6].map(|it| writes.allows(SessionId(1), condition(it, 0))), [false, true]);
@@ -111,6 +128,8 @@ mod tests {
             let mut writes = RecentWrites::after(Zxid(5));
             push(&mut writes, session, cxid, 6, code);
             assert_eq!(writes.allows(SessionId(1), condition(5, 1)), is_allowed, "{cxid} {code}");
+            let is_write = (session, cxid, code) == (1, 7, ErrorCode::NoNode);
+            assert_eq!(writes.has_later_write(SessionId(1), condition(5, 1)), is_write);
             assert!(writes.allows(SessionId(1), condition(6, 1)));
             writes.truncate(Zxid(5));
             assert!(writes.allows(SessionId(1), condition(5, 1)));

@@ -5,7 +5,7 @@
 //! like a shard on another thread. It reports this to the core, which does not start its next chunk
 //! until the shard has caught up.
 
-use jute::moves::OUTDATED_TIMEOUT_MS;
+use jute::moves::{EXECUTED_SESSION_ID, OUTDATED_TIMEOUT_MS};
 use tree::{DataTree, WatchTable};
 
 use super::Shard;
@@ -162,9 +162,10 @@ impl Shard {
             ShardOutput::Established { client, session, timeout_ms, password } => {
                 self.on_established(client.connection, session, timeout_ms, &password);
             }
-            ShardOutput::Refused { client } => self.on_refused(client.connection, 0),
-            ShardOutput::Outdated { client } => {
-                self.on_refused(client.connection, OUTDATED_TIMEOUT_MS)
+            ShardOutput::Refused { client } => self.on_refused(client.connection, SessionId(0), 0),
+            ShardOutput::Outdated { client, is_executed } => {
+                let session = SessionId(if is_executed { EXECUTED_SESSION_ID } else { 0 });
+                self.on_refused(client.connection, session, OUTDATED_TIMEOUT_MS);
             }
             ShardOutput::Undecided { client } => self.close(client.connection),
             ShardOutput::Reply { client, xid, zxid, outcome } => {
@@ -189,6 +190,7 @@ impl Shard {
             ShardOutput::SessionExpired { session } => self.on_expired(session),
             ShardOutput::SessionClosed { session } => self.close_session_connection(session),
             ShardOutput::SessionMoved { session } => self.close_proxy_connection(session),
+            ShardOutput::SessionUpgraded { session } => self.on_upgraded(tree, session),
             ShardOutput::Serving { generation }
                 if matches!(self.state.core.hold, HoldState::Resuming) =>
             {
@@ -200,7 +202,7 @@ impl Shard {
             }
             ShardOutput::Halted => self.halt(),
             ShardOutput::Holding => self.start_holding(),
-            ShardOutput::CutOff => self.close_all(),
+            ShardOutput::CutOff => self.give_up_all(),
             ShardOutput::Draining => self.drain_next_connections(),
             ShardOutput::DrainEnded => self.state.drain = Drain::default(),
             ShardOutput::Lease(lease) => self.on_lease(lease),
@@ -233,16 +235,17 @@ impl Shard {
     /// Stops serving and closes every connection, so that clients move to a server that has a
     /// leader.
     fn halt(&mut self) {
+        // This comes first, because a shard reports no progress during a hold.
+        self.give_up_all();
         self.state.core.halt();
         self.state.outbox.clear_touched();
-        self.close_all();
         self.state.admission.clear_abandoned();
         self.state.count_closed_in_hold();
     }
 
-    fn close_all(&mut self) {
+    fn give_up_all(&mut self) {
         for connection in self.connections.values_mut() {
-            self.state.close(connection);
+            self.state.give_up(connection);
         }
     }
 

@@ -141,14 +141,14 @@ impl Shard {
     ///
     /// An attempt to resume a session gets an all-zero response first, which means that the session
     /// has expired. An attempt to create a session gets no response, so that the client retries:
-    /// zeros would make it give up permanently. Only a proxy gets another `timeout_ms` than 0.
-    pub(super) fn on_refused(&mut self, id: ConnectionId, timeout_ms: i32) {
+    /// zeros would make it give up permanently. Only a proxy gets other values than zeros.
+    pub(super) fn on_refused(&mut self, id: ConnectionId, session: SessionId, timeout_ms: i32) {
         let Some((connection, kind)) = handshaking(&mut self.connections, id) else {
             return;
         };
         self.state.sample_handshake(connection, kind, true);
         if kind == ConnectKind::Resume {
-            self.state.write_connect_response(connection, SessionId(0), timeout_ms, &[0; 16]);
+            self.state.write_connect_response(connection, session, timeout_ms, &[0; 16]);
         }
         self.state.close(connection);
     }

@@ -94,7 +94,7 @@ impl Shard {
             if connection.state == ConnectionState::Ready
                 && next_call_ms > connection.session_timeout_ms() / TIMEOUT_DIVISOR
             {
-                state.close(connection);
+                state.give_up(connection);
             }
         }
     }

@@ -67,7 +67,7 @@ impl Shard {
                 && waited_ms >= keep_open_ms(connection.session_timeout_ms(), tolerated_silence_ms)
             {
                 state.counters.closed_without_lease += 1;
-                state.close(connection);
+                state.give_up(connection);
             }
         }
     }

@@ -4,7 +4,7 @@
 //! each flush, so a crash rarely separates it from the output that it describes.
 
 use jute::data::permission;
-use jute::moves::{Message, Progress, Watch};
+use jute::moves::{Message, Progress, WATCH_BYTES_MAX, Watch};
 use tree::{DataTree, JournalEntry, path};
 
 use super::Shard;
@@ -13,6 +13,8 @@ use super::core_view::HoldState;
 use super::limits::TIMER_CALLS_PER_TICK;
 use super::proxies::to_wire;
 use super::state::ShardState;
+use crate::cost::BYTES_PER_COST_UNIT;
+use crate::request::SessionId;
 
 impl Shard {
     /// Sends the reports that no output of a connection has caused.
@@ -30,19 +32,51 @@ impl Shard {
             }
         }
     }
+
+    /// Starts the reports that a proxy did not get while its session was local.
+    pub(super) fn on_upgraded(&mut self, tree: &DataTree, session: SessionId) {
+        let id = self.sessions.get(&session);
+        if let Some(connection) = id.and_then(|id| self.connections.get_mut(id)) {
+            self.state.start_progress(tree, connection);
+        }
+    }
 }
 
 impl ShardState {
     /// Starts the reports for a connection.
     pub(super) fn start_reports(&mut self, tree: &DataTree, connection: &mut Connection) {
+        self.proxies.reported.entry(connection.id).or_default();
+        self.start_progress(tree, connection);
+        self.report_members(tree, connection);
+    }
+
+    /// Starts to report the watches and the progress, if the session could move after a crash.
+    fn start_progress(&mut self, tree: &DataTree, connection: &mut Connection) {
+        let watcher = watcher(connection.id);
         let is_movable = !self.limits.is_standalone
             && self.has_global_session(tree, connection)
-            && self.watches.bytes_of(watcher(connection.id)) == 0;
-        self.proxies.reported.entry(connection.id).or_default().is_movable = is_movable;
-        if is_movable {
-            self.watches.start_journal(watcher(connection.id));
+            && self.watches.bytes_of(watcher) <= WATCH_BYTES_MAX;
+        match self.proxies.reported.get_mut(&connection.id) {
+            Some(reported) if is_movable && !reported.is_movable => reported.is_movable = true,
+            _ => return,
         }
-        self.report_members(tree, connection);
+        // A session that was local may have watches already.
+        let table = std::mem::take(&mut self.watches);
+        for (_, kind, path) in table.watches_from(watcher, 0) {
+            let message = Message::WatchChanged(Watch { kind: to_wire(kind), path }, true);
+            self.slice_cost += 1 + self.write_message(connection, &message) / BYTES_PER_COST_UNIT;
+        }
+        self.watches = table;
+        self.watches.start_journal(watcher);
+        self.wake(connection);
+    }
+
+    /// Closes a connection because this server cannot serve it. No request has caused that, so a
+    /// proxy gets no [`Message::Closing`], and moves the session as after a crash.
+    pub(super) fn give_up(&mut self, connection: &mut Connection) {
+        self.report_progress(connection);
+        self.stop_reports(connection.id);
+        self.close(connection);
     }
 
     /// Whether other servers know the connection's session.

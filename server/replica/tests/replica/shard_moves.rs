@@ -36,21 +36,21 @@ impl Fixture {
         let [shard, other] =
             [0, 1].map(|id| Shard::sharing(ShardId(id), limits, None, usage.clone()));
         let mut it = Self { shard, other, tree: DataTree::new(0) };
-        let (op, timeout_ms) = (OpCode::CreateSession, 5000);
-        let header = TxnHeader { client_id: GLOBAL.0, cxid: 0, zxid: 1, time_ms: 0, op };
-        it.tree.apply(
-            &header,
-            &Txn::CreateSession { timeout_ms },
-            ApplyMode::Live,
-            &mut Vec::new(),
-        );
+        it.create_session(GLOBAL);
         it.core(ShardOutput::Serving { generation: 0 });
         it.shard.open(ID, Ipv4Addr::LOCALHOST.into());
         it.receive(frames::connect());
         let client = Client { shard: ShardId(0), connection: ID };
-        it.core(ShardOutput::Established { client, session, timeout_ms, password: [0; 16] });
+        it.core(ShardOutput::Established { client, session, timeout_ms: 5000, password: [0; 16] });
         it.output();
         it
+    }
+
+    fn create_session(&mut self, session: SessionId) {
+        let (op, zxid) = (OpCode::CreateSession, self.tree.last_zxid() + 1);
+        let header = TxnHeader { client_id: session.0, cxid: 0, zxid, time_ms: 0, op };
+        let txn = Txn::CreateSession { timeout_ms: 5000 };
+        self.tree.apply(&header, &txn, ApplyMode::Live, &mut Vec::new());
     }
 
     fn proxied(session: SessionId) -> Self {
@@ -317,6 +317,39 @@ fn progress_is_not_reported_for_a_session_that_no_other_server_knows() {
         it.ask(moves::REQUEST_2);
         it.change(1);
         assert!(it.run(0).is_empty());
+    }
+}
+
+#[test]
+fn upgraded_session_reports_its_earlier_watches_and_then_its_progress() {
+    let (mut it, session) = (Fixture::proxied(SessionId(6)), SessionId(6));
+    it.ask(moves::REQUEST_2);
+    it.request(1, OpCode::Exists.code(), &ReadRequest { path: "/".into(), watch: true });
+    assert_eq!(it.run(0).len(), 1);
+    it.create_session(session);
+    it.core(ShardOutput::Applied { zxid: Zxid(2), changes: Changes::take(&mut Vec::new()) });
+    for reports in [&["Data true", "Progress 2 2"][..], &[]] {
+        it.core(ShardOutput::SessionUpgraded { session });
+        assert_eq!(it.run(0), reports);
+    }
+    it.change(1);
+    assert_eq!(it.run(0), ["event 3", "Data false", "Progress 3 3"]);
+}
+
+#[test]
+fn server_that_is_cut_off_ends_with_its_progress_in_place_of_closing() {
+    use ShardOutput::{CutOff, Halted, Holding};
+    for (outputs, reports) in [
+        (vec![CutOff], &["Progress 2 2"][..]),
+        (vec![Halted], &["Progress 2 2"]),
+        (vec![Holding, Halted], &[]),
+    ] {
+        let mut it = Fixture::proxied(GLOBAL);
+        it.ask(moves::REQUEST_2);
+        it.change(1);
+        outputs.into_iter().for_each(|output| it.core(output));
+        assert!(it.shard.is_closing(ID));
+        assert_eq!(it.run(0), reports);
     }
 }
 

@@ -22,16 +22,46 @@ pub(crate) struct Proxy {
     pub(crate) silent: Option<SilentLink>,
     /// The time of the earliest timer event in the queue.
     pub(crate) timer_at: Time,
-    /// The number of moves that the client did not notice.
-    pub(crate) moves: u64,
-    /// The number of those that began without a `GoAway`.
-    pub(crate) moves_after_crashes: u64,
-    /// The number of those that began while the server's connection was open.
-    pub(crate) moves_from_silence: u64,
-    /// The number of times that the relay has returned to a silent server.
-    pub(crate) returns: u64,
+    pub(crate) counts: ProxyCounts,
     /// Whether a server connection has ended unexpectedly since the last move.
     pub(crate) has_lost_server: bool,
+    /// Whether the current server has closed all its connections without stopping.
+    pub(crate) is_cut_off: bool,
+    /// Whether the relay has returned to a silent server, and has got nothing from it since.
+    pub(crate) has_returned: bool,
+    /// Whether the session has moved during the client's current connection.
+    pub(crate) has_moved: bool,
+}
+
+/// What the proxies of a run have done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProxyCounts {
+    /// The moves that a client did not notice.
+    pub moves: u64,
+    /// Those of them whose server had sent no `GoAway`.
+    pub after_crashes: u64,
+    /// Those of the latter whose server was only silent.
+    pub from_silence: u64,
+    /// Those whose server was cut off.
+    pub from_cut_off: u64,
+    /// Those whose session had become global on the connection that it left.
+    pub after_upgrades: u64,
+    /// The returns to a silent server.
+    pub returns: u64,
+    /// The clients that were disconnected after such a return, because a write was executed.
+    pub overdue: u64,
+}
+
+impl std::ops::AddAssign for ProxyCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.moves += other.moves;
+        self.after_crashes += other.after_crashes;
+        self.from_silence += other.from_silence;
+        self.from_cut_off += other.from_cut_off;
+        self.after_upgrades += other.after_upgrades;
+        self.returns += other.returns;
+        self.overdue += other.overdue;
+    }
 }
 
 /// The client's fields of the same names, for a connection that is set aside.
@@ -54,11 +84,11 @@ impl Proxy {
             last_link: FIRST_LINK,
             silent: None,
             timer_at: 0,
-            moves: 0,
-            moves_after_crashes: 0,
-            moves_from_silence: 0,
-            returns: 0,
+            counts: ProxyCounts::default(),
             has_lost_server: false,
+            is_cut_off: false,
+            has_returned: false,
+            has_moved: false,
         }
     }
 

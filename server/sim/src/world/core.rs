@@ -140,7 +140,13 @@ impl World {
                     check.on_established(host, *session);
                 }
                 Output::Shard(ShardOutput::Holding) => process.held_timer_calls = 0,
-                Output::Shard(ShardOutput::Halted) => check.drop_local_sessions(host),
+                Output::Shard(output @ (ShardOutput::Halted | ShardOutput::CutOff)) => {
+                    if matches!(output, ShardOutput::Halted) {
+                        check.drop_local_sessions(host);
+                    }
+                    let clients = self.clients.iter_mut().filter(|it| it.host == host);
+                    clients.flat_map(|it| &mut it.proxy).for_each(|it| it.is_cut_off = true);
+                }
                 Output::Shard(ShardOutput::SessionClosed { session }) => {
                     check.on_disconnected(host, *session);
                 }

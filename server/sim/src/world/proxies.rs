@@ -8,7 +8,7 @@ use jute::moves::{self, Message};
 use jute::request::RequestHeader;
 use jute::{Decode as _, Encode as _, frame};
 use relay::{Action, Credentials, Relay, Settings};
-use replica::Input;
+use replica::{Input, LocalSessions};
 
 use super::{Event, Phase, World};
 use crate::check::name;
@@ -17,6 +17,9 @@ use crate::host::HostEvent;
 use crate::injected_bugs::InjectedBug;
 use crate::profile::MS;
 use crate::trace::Time;
+
+/// Replaces the proxy's default, which is as long as the longest session timeout of a run.
+const SILENCE_MS_MAX: u64 = 600;
 
 impl World {
     /// Puts a proxy before most clients.
@@ -50,7 +53,9 @@ impl World {
     pub(super) fn proxy_accepts(&mut self, client: usize) {
         self.proxy_forgets(client);
         if let Some(proxy) = &mut self.clients[client].proxy {
-            proxy.relay = Some(Relay::new(self.now / MS, Settings::default()));
+            let settings = Settings { silence_ms_max: SILENCE_MS_MAX, ..Settings::default() };
+            proxy.relay = Some(Relay::new(self.now / MS, settings));
+            (proxy.is_cut_off, proxy.has_returned, proxy.has_moved) = (false, false, false);
         }
     }
 
@@ -119,7 +124,10 @@ impl World {
 
     /// Handles an event of a proxy's server connection, or its timer.
     pub(super) fn proxy_event(&mut self, client: usize, event: &ClientEvent) {
-        self.proxy(client).has_lost_server |= matches!(event, ClientEvent::Closed);
+        let proxy = self.proxy(client);
+        proxy.has_lost_server |= matches!(event, ClientEvent::Closed);
+        proxy.has_returned &= matches!(event, ClientEvent::Watchdog);
+        let is_waiting = proxy.has_returned && proxy.relay.is_some();
         self.run_relay(client, |relay, now_ms| match event {
             ClientEvent::Bytes(bytes) => relay.on_server_input(now_ms, bytes),
             ClientEvent::Closed => relay.on_server_closed(now_ms, "the connection has ended"),
@@ -128,6 +136,8 @@ impl World {
             }
             ClientEvent::Watchdog => relay.on_timer(now_ms),
         });
+        let proxy = self.proxy(client);
+        proxy.counts.overdue += u64::from(is_waiting && proxy.relay.is_none());
     }
 
     /// Reports something to the state machine, and executes what it decides.
@@ -152,11 +162,7 @@ impl World {
                 Action::SetAside { .. } => self.proxy_sets_aside(client),
                 Action::Return => self.proxy_returns(client),
                 Action::Moved { is_after_crash, .. } => {
-                    let was_silent = self.proxy_drops_silent_link(client);
-                    let proxy = self.proxy(client);
-                    proxy.moves_from_silence += u64::from(was_silent);
-                    (proxy.moves, proxy.has_lost_server) = (proxy.moves + 1, false);
-                    proxy.moves_after_crashes += u64::from(is_after_crash);
+                    self.proxy_has_moved(client, is_after_crash)
                 }
                 Action::Close(close) => {
                     if close.reason == relay::Reason::Malformed {
@@ -220,6 +226,21 @@ impl World {
         self.send_to_client(client, attempt, ClientEvent::Wake);
     }
 
+    fn proxy_has_moved(&mut self, client: usize, is_after_crash: bool) {
+        let was_silent = self.proxy_drops_silent_link(client);
+        let began_local = self.check.model.features.local_sessions == LocalSessions::Upgradable
+            && !self.clients[client].resumes_global_session;
+        let Proxy { counts, has_lost_server, is_cut_off, has_moved, .. } = self.proxy(client);
+        counts.moves += 1;
+        if is_after_crash {
+            counts.after_crashes += 1;
+            counts.from_silence += u64::from(was_silent);
+            counts.from_cut_off += u64::from(*is_cut_off && !was_silent);
+            counts.after_upgrades += u64::from(began_local && !*has_moved);
+        }
+        (*has_lost_server, *is_cut_off, *has_moved) = (false, false, true);
+    }
+
     fn proxy_hangs_up(&mut self, client: usize) {
         let attempt = self.proxy(client).next_link();
         self.send_to_server(client, HostEvent::Disconnected { client, attempt });
@@ -235,7 +256,8 @@ impl World {
         self.proxy_hangs_up(client);
         let proxy = self.proxy(client);
         let silent = proxy.silent.take().expect("a connection was set aside");
-        (proxy.link, proxy.returns) = (silent.link, proxy.returns + 1);
+        (proxy.link, proxy.has_returned) = (silent.link, true);
+        proxy.counts.returns += 1;
         let it = &mut self.clients[client];
         (it.host, it.to_server_at, it.from_server_at) =
             (silent.host, silent.to_server_at, silent.from_server_at);

@@ -445,7 +445,8 @@ fn learner_reports_sessions_that_it_has_not_applied_yet() {
     let (mut learner, link) = Server::following();
     let session = SessionId(0x0300_0000_0000_0001);
     learner.connect(client(9), session);
-    let message = PeerMessage::Revalidated { session, valid: true, checked: None };
+    let message =
+        PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false };
     learner.handle(Input::Message { link, message });
     learner.handle(Input::Touched { sessions: vec![session] });
     learner.receive(link, Message::Ping { zxid: Zxid::ZERO, sessions: Bytes::new() });
@@ -474,7 +475,8 @@ fn request_is_not_answered_by_an_older_one_with_the_same_xid() {
     learner.receive(link, Message::Propose { zxid: old, payload });
     // The client reconnects here and uses xid 1 again.
     learner.connect(client(9), session);
-    let message = PeerMessage::Revalidated { session, valid: true, checked: None };
+    let message =
+        PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false };
     learner.handle(Input::Message { link, message });
     assert_eq!(learner.session_of(client(9)), session);
     learner.handle(Input::Request {
@@ -506,7 +508,8 @@ fn learner_does_not_forward_malformed_requests() {
     let whole = create(session, 1, "/a");
     let (here, mut sent) = (client(1), 0);
     server.connect(here, session);
-    let message = PeerMessage::Revalidated { session, valid: true, checked: None };
+    let message =
+        PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false };
     server.handle(Input::Message { link, message });
     for cut in 0..whole.body.len() {
         for op in [OpCode::Create, OpCode::Create2, OpCode::CreateTtl, OpCode::CreateContainer] {

@@ -37,10 +37,7 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
                     sum.committed += summary.committed;
                     sum.faults += summary.faults;
                     sum.responses += summary.responses;
-                    sum.moves += summary.moves;
-                    sum.moves_after_crashes += summary.moves_after_crashes;
-                    sum.moves_from_silence += summary.moves_from_silence;
-                    sum.returns += summary.returns;
+                    sum.proxies += summary.proxies;
                     sum.coverage.add(&summary.coverage);
                 }
                 Err(violation) => failures.push(explain(seed, options, &violation)),
@@ -57,10 +54,7 @@ fn run_all(from: u64, count: u64, options: Options) -> (Vec<String>, Summary) {
         sum.committed += others.committed;
         sum.faults += others.faults;
         sum.responses += others.responses;
-        sum.moves += others.moves;
-        sum.moves_after_crashes += others.moves_after_crashes;
-        sum.moves_from_silence += others.moves_from_silence;
-        sum.returns += others.returns;
+        sum.proxies += others.proxies;
         sum.coverage.add(&others.coverage);
         (failures, sum)
     })
@@ -123,13 +117,17 @@ fn clients_of_a_proxy_notice_no_move_under_random_faults() {
     let options = Options { has_proxies: true, ..Options::default() };
     let count = number("SIM_SEEDS", SEEDS) / 5;
     let (failures, sum) = run_all(number("SIM_FROM", 0), count, options);
-    let Summary { moves, moves_after_crashes, moves_from_silence, returns, faults, .. } = sum;
-    println!("{count} seeds: {moves} moves, {moves_after_crashes} after crashes, {faults} faults");
-    println!("{moves_from_silence} moves from a silent server, {returns} returns to one");
+    let (it, faults) = (sum.proxies, sum.faults);
+    println!("{count} seeds, {faults} faults: {it:?}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert!(sum.faults > 0 && sum.moves > count, "the seeds must inject faults and move sessions");
-    assert!(moves_after_crashes > 0, "the seeds must move sessions without a GoAway");
-    assert!(moves_from_silence + returns > 0, "the seeds must make servers silent");
+    assert!(faults > 0 && it.moves > count, "the seeds must inject faults and move sessions");
+    assert!(it.after_crashes > 0, "the seeds must move sessions without a GoAway");
+    assert!(it.from_silence + it.returns > 0, "the seeds must make servers silent");
+    if 5 * count >= SEEDS_FOR_COVERAGE {
+        assert!(it.from_cut_off > 0, "sessions must leave a server that is cut off");
+        assert!(it.after_upgrades > 0, "upgraded sessions must move without a GoAway");
+        assert!(it.overdue > 0, "a proxy must give up a silent server after an executed write");
+    }
 }
 
 #[test]
