@@ -42,6 +42,8 @@ mod procedures;
 mod protocol_conformance;
 mod proxy;
 mod proxy_pauses;
+mod proxy_process;
+mod proxy_silence;
 mod quorum_tls;
 
 mod acl_schemes;

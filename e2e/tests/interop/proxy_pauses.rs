@@ -1,7 +1,8 @@
 //! What the clients of `zab proxy` notice when a server, the network or the proxy pauses.
 //!
 //! A paused server looks like a lost one, so a rule that hides crashes must not disconnect these
-//! clients. `ZAB_SERVER` selects an earlier release, to compare the printed table.
+//! clients. Each test prints its rows of the table, and fails if it disconnects a client in a cell
+//! in which the release of `proxy_pauses.txt` never did.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -10,25 +11,39 @@ use std::sync::{Arc, RwLock};
 use std::thread::{scope, sleep, spawn};
 use std::time::{Duration, Instant};
 
-use e2e::local::ensemble::Ensemble;
-use e2e::local::proxy::LocalProxy;
-use e2e::local::server::Kind::{self, Java, Zab};
+use e2e::local::links::Link;
+use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
 use jute::OpCode;
 use jute::request::{CreateRequest, GivenAcl, ReadRequest, SaslToken, SetDataRequest, xid};
+use rustix::process::Signal;
 use testkit::frames;
 use testkit::raw_client::{Encoded, RawClient, open_socket};
 
-const MEMBERS: [u8; 3] = [1, 2, 3];
-const PAUSES_MS: [u64; 4] = [300, 1_500, 3_000, 5_000];
+use crate::proxy_process::{prepare_ensemble, start_proxy};
 
-/// A server closes its connections once it has been cut off from its leader for this long.
-const HOLD_MS: u64 = 3_000;
+const BASELINE: &str = include_str!("proxy_pauses.txt");
+static LARGE: [u8; 200_000] = [0; 200_000];
+const MEMBERS: [u8; 3] = [1, 2, 3];
+const PAUSES_MS: [u64; 5] = [300, 1_500, 3_000, 5_000, 10_000];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Setup {
+    Global,
+    Local,
+    /// Local sessions that have become global, because each has created an ephemeral znode.
+    Upgraded,
+    ApacheLeader,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Paused {
     Follower,
     Leader,
+    /// The network between a follower and the other servers.
+    FollowerLinks,
+    LeaderLinks,
+    /// The network between the proxy and all servers.
     Network,
     Proxy,
 }
@@ -37,11 +52,27 @@ enum Paused {
 enum Work {
     Idle,
     Reads,
-    /// A response takes several socket writes, so a pause can start in its middle.
+    /// A response takes several socket writes, so a pause of the network can start in its middle.
     LargeReads,
     Writes,
+    /// Writes without a break just before the pause, so that it nearly always interrupts one.
+    BusyWrites,
     /// Reads after a SASL request, which the proxy cannot repeat on another server.
     SaslReads,
+}
+
+/// The columns of the table.
+const WORKS: [Work; 6] =
+    [Work::Idle, Work::Reads, Work::LargeReads, Work::Writes, Work::BusyWrites, Work::SaslReads];
+
+/// How a test directs its clients.
+#[derive(Default)]
+struct Control {
+    is_pause_near: AtomicBool,
+    is_over: AtomicBool,
+    /// Held during each request, except those of [`Work::BusyWrites`]. A server is stopped between
+    /// them, because a rare interrupted request would make a cell fail only in some runs.
+    requests: RwLock<()>,
 }
 
 /// Forwards loopback connections to `target`, except while `gate` is locked for writing.
@@ -75,18 +106,27 @@ fn connect(address: SocketAddr, timeout_ms: i32) -> RawClient {
     RawClient::over(open_socket(address, patience).unwrap(), address, timeout_ms).unwrap()
 }
 
-/// Works until `stop` is set. Returns whether the client has kept its connection.
-fn work(mut client: RawClient, work: Work, stop: &AtomicBool) -> bool {
+fn create(client: &mut RawClient, path: &str, data: &[u8], flags: i32) {
+    let acl = Some(vec![GivenAcl::OPEN]);
+    let request = CreateRequest { path: path.into(), data: Some(data), acl, flags };
+    assert_eq!(client.call(OpCode::Create, &request).unwrap().err, 0);
+}
+
+/// Works until the test is over. Returns whether the client has kept its connection.
+fn work(mut client: RawClient, work: Work, control: &Control) -> bool {
     let ping_interval =
         Duration::from_millis(client.session().timeout_ms.unsigned_abs().into()) / 3;
-    let read = |path: &'static str| ReadRequest { path: path.into(), watch: true };
+    let read = ReadRequest { path: "/large".into(), watch: true };
     let write = SetDataRequest { path: "/".into(), data: None, version: -1 };
     let mut pinged = Instant::now();
     if work == Work::SaslReads {
         client.call(OpCode::Sasl, &SaslToken { token: Some(&[]) }).unwrap();
     }
-    while !stop.load(Relaxed) {
-        sleep(Duration::from_millis(50));
+    while !control.is_over.load(Relaxed) {
+        if work != Work::BusyWrites || !control.is_pause_near.load(Relaxed) {
+            sleep(Duration::from_millis(if work == Work::LargeReads { 200 } else { 50 }));
+        }
+        let _request = (work != Work::BusyWrites).then(|| control.requests.read());
         let sent = match work {
             Work::Idle if pinged.elapsed() < ping_interval => continue,
             Work::Idle => {
@@ -96,9 +136,9 @@ fn work(mut client: RawClient, work: Work, stop: &AtomicBool) -> bool {
                 pinged = Instant::now();
                 Ok(xid::PING)
             }
-            Work::Reads | Work::SaslReads => client.send(OpCode::Exists, &read("/large")),
-            Work::LargeReads => client.send(OpCode::GetData, &read("/large")),
-            Work::Writes => client.send(OpCode::SetData, &write),
+            Work::Reads | Work::SaslReads => client.send(OpCode::Exists, &read),
+            Work::LargeReads => client.send(OpCode::GetData, &read),
+            Work::Writes | Work::BusyWrites => client.send(OpCode::SetData, &write),
         };
         if !sent.is_ok_and(|xid| succeeds(&mut client, xid)) {
             return false;
@@ -113,96 +153,138 @@ fn succeeds(client: &mut RawClient, xid: i32) -> bool {
     replies.find(|it| it.xid == xid).is_some_and(|it| it.err == 0)
 }
 
-/// Runs the clients of each cell through `address` during `fault`. Returns each cell's timeout and
-/// work, and how many of its three clients were disconnected.
-fn run_cells(address: SocketAddr, fault: impl FnOnce()) -> Vec<(i32, Work, usize)> {
-    let stop = &AtomicBool::new(false);
+/// Runs three clients for each timeout and work through `address` during `fault`. Returns a row for
+/// each timeout, with the number of disconnected clients for each work.
+fn run_rows(
+    setup: Setup,
+    address: SocketAddr,
+    fault: impl FnOnce(&Control),
+) -> [(i32, [usize; WORKS.len()]); 2] {
+    let control = &Control::default();
     scope(|scope| {
-        let kinds = [Work::Idle, Work::Reads, Work::LargeReads, Work::Writes, Work::SaslReads];
+        let start = |timeout_ms, kind| {
+            let mut client = connect(address, timeout_ms);
+            if setup == Setup::Upgraded {
+                let path = format!("/lock-{}", client.session().id);
+                create(&mut client, &path, b"", 1);
+            }
+            scope.spawn(move || work(client, kind, control))
+        };
         // The proxy gives each server one of the three clients of a cell.
-        let cells = [6_000, 30_000].map(|timeout_ms| {
-            kinds.map(|kind| {
-                let clients = [(); 3].map(|()| connect(address, timeout_ms));
-                (timeout_ms, kind, clients.map(|it| scope.spawn(move || work(it, kind, stop))))
-            })
-        });
+        let rows = [6_000, 30_000].map(|ms| (ms, WORKS.map(|it| [(); 3].map(|()| start(ms, it)))));
+        // A proxy looks for silence only after the server's first periodic message.
         sleep(Duration::from_secs(1));
-        fault();
+        control.is_pause_near.store(true, Relaxed);
+        sleep(Duration::from_millis(100));
+        fault(control);
         sleep(Duration::from_secs(2));
-        stop.store(true, Relaxed);
-        Vec::from_iter(cells.into_iter().flatten().map(|(timeout_ms, kind, clients)| {
-            (timeout_ms, kind, clients.map(|it| usize::from(!it.join().unwrap())).iter().sum())
-        }))
+        control.is_over.store(true, Relaxed);
+        rows.map(|(timeout_ms, cells)| {
+            let lost = cells.map(|it| it.map(|client| usize::from(!client.join().unwrap())));
+            (timeout_ms, lost.map(|it| it.iter().sum()))
+        })
     })
 }
 
-/// Prints the table for an ensemble whose first leader is a `third` server, and checks its cells.
-fn check_pauses(name: &str, third: Kind, lines: &str, faults: &[Paused]) {
-    let config = format!("tickTime=2000\ninitLimit=10\nsyncLimit=5\npreAllocSize=1024\n{lines}");
+/// Returns the cells of a row that have lost a client, although they never did in the baseline.
+fn worse_cells(row: &str, lost: [usize; WORKS.len()]) -> Vec<String> {
+    let Some(recorded) = BASELINE.lines().find_map(|line| line.strip_prefix(row)) else {
+        return vec![format!("{row} is not in proxy_pauses.txt")];
+    };
+    let recorded = Vec::from_iter(recorded.split_whitespace().map(|it| it.parse::<u32>().unwrap()));
+    let worse = (0..WORKS.len()).filter(|&column| recorded[column] == 0 && lost[column] > 0);
+    worse.map(|column| format!("{row} {:?}", WORKS[column])).collect()
+}
+
+/// Prints and checks the rows of one setup.
+fn check_pauses(setup: Setup, faults: &[Paused]) {
+    let kinds = [Zab, Zab, if setup == Setup::ApacheLeader { Java } else { Zab }];
+    let lines = match setup {
+        Setup::Global | Setup::ApacheLeader => "",
+        Setup::Local | Setup::Upgraded => {
+            "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n"
+        }
+    };
     let mut failures = Vec::new();
     for &paused in faults {
-        let directory = format!("proxy-pause-{name}-{paused:?}");
-        let mut ensemble = Ensemble::configured(&directory, &[Zab, Zab, third], &config).unwrap();
+        let mut ensemble = prepare_ensemble(&format!("pause-{setup:?}-{paused:?}"), kinds, lines);
         assert_eq!(ensemble.serve(&[2, 3]).unwrap(), 3);
+        create(&mut connect(ensemble.address(3).parse().unwrap(), 6_000), "/large", &LARGE, 0);
         ensemble.start(1).unwrap();
-        let (data, acl) = (vec![0; 200_000], Some(vec![GivenAcl::OPEN]));
-        let create = CreateRequest { path: "/large".into(), data: Some(&data), acl, flags: 0 };
-        let [server_gate, client_gate] = [(); 2].map(|()| Arc::new(RwLock::new(())));
-        let servers =
-            MEMBERS.map(|id| forward(ensemble.address(id).parse().unwrap(), &server_gate));
+        let gate = Arc::new(RwLock::new(()));
+        let servers = MEMBERS.map(|id| forward(ensemble.address(id).parse().unwrap(), &gate));
+        let servers = servers.map(|it| it.to_string()).join(",");
         for pause_ms in PAUSES_MS {
             let leader = ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).unwrap();
-            let proxy = LocalProxy::start(&servers.map(|it| it.to_string()).join(",")).unwrap();
-            let address = forward(proxy.address.parse().unwrap(), &client_gate);
-            connect(address, 30_000).call(OpCode::Create, &create).unwrap();
-            let pause = Duration::from_millis(pause_ms);
-            let cells = run_cells(address, || {
-                if let Paused::Follower | Paused::Leader = paused {
-                    let id = if paused == Paused::Leader { leader } else { leader % 3 + 1 };
-                    ensemble.running(id).unwrap().pause().unwrap();
-                    sleep(pause);
-                    ensemble.running(id).unwrap().resume().unwrap();
-                } else {
-                    let is_proxy = paused == Paused::Proxy;
-                    let _locked = (server_gate.write(), is_proxy.then(|| client_gate.write()));
-                    sleep(pause);
+            let is_leader = matches!(paused, Paused::Leader | Paused::LeaderLinks);
+            let id = if is_leader { leader } else { leader % 3 + 1 };
+            let (proxy, address) = start_proxy(&ensemble, &servers);
+            let rows = run_rows(setup, address, |control| {
+                let wait = || {
+                    control.is_pause_near.store(false, Relaxed);
+                    sleep(Duration::from_millis(pause_ms));
+                };
+                match paused {
+                    Paused::Follower | Paused::Leader => {
+                        let between_requests = control.requests.write();
+                        ensemble.running(id).unwrap().pause().unwrap();
+                        drop(between_requests);
+                        wait();
+                        ensemble.running(id).unwrap().resume().unwrap();
+                    }
+                    Paused::FollowerLinks | Paused::LeaderLinks => {
+                        ensemble.links().set_between(&[id], Link::Silent);
+                        wait();
+                        ensemble.links().heal();
+                    }
+                    Paused::Network => {
+                        let _locked = gate.write();
+                        wait();
+                    }
+                    Paused::Proxy => {
+                        proxy.pause().unwrap();
+                        wait();
+                        proxy.signal(Signal::CONT).unwrap();
+                    }
                 }
             });
-            println!(
-                "the proxy moved {} sessions, and closed {:?}",
-                proxy.stats().moves,
-                proxy.stats().closes
-            );
-            for (timeout_ms, kind, lost) in cells {
-                let cell =
-                    format!("{name} {paused:?} {pause_ms} ms, {kind:?}, timeout {timeout_ms} ms");
-                println!("{cell}: {lost} of 3 disconnected");
-                let is_server = matches!(paused, Paused::Follower | Paused::Leader);
-                // With less time to spare, the result depends on the speed of the machine.
-                let must_stay = pause_ms < HOLD_MS || (timeout_ms == 30_000 && !is_server);
-                failures.extend((lost > 0 && must_stay).then_some(cell));
+            for (timeout_ms, lost) in rows {
+                let (setup, paused) = (format!("{setup:?}"), format!("{paused:?}"));
+                let row = format!("{setup:12} {paused:13} {pause_ms:5} {timeout_ms:5} |");
+                println!("{row}{}", lost.map(|it| format!("{it:3}")).concat());
+                failures.extend(worse_cells(&row, lost));
             }
         }
     }
-    assert!(failures.is_empty(), "{failures:#?}");
+    assert!(failures.is_empty(), "these cells are worse than the baseline: {failures:#?}");
 }
 
 #[test]
 #[ignore = "takes two minutes; the stage interop_long runs it"]
-fn short_pause_disconnects_no_client() {
-    let faults = [Paused::Follower, Paused::Leader, Paused::Network, Paused::Proxy];
-    check_pauses("global", Zab, "", &faults);
+fn paused_process_disconnects_no_more_clients_than_before() {
+    check_pauses(Setup::Global, &[Paused::Follower, Paused::Leader, Paused::Proxy]);
 }
 
 #[test]
-#[ignore = "takes a minute; the stage interop_long runs it"]
-fn short_pause_disconnects_no_local_session() {
-    let lines = "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n";
-    check_pauses("local", Zab, lines, &[Paused::Follower, Paused::Network]);
+#[ignore = "takes two minutes; the stage interop_long runs it"]
+fn paused_network_disconnects_no_more_clients_than_before() {
+    check_pauses(Setup::Global, &[Paused::FollowerLinks, Paused::LeaderLinks, Paused::Network]);
 }
 
 #[test]
-#[ignore = "takes a minute; the stage interop_long runs it"]
-fn short_pause_disconnects_no_client_under_an_apache_leader() {
-    check_pauses("apache", Java, "", &[Paused::Follower, Paused::Network]);
+#[ignore = "takes two minutes; the stage interop_long runs it"]
+fn pause_disconnects_no_more_local_sessions_than_before() {
+    check_pauses(Setup::Local, &[Paused::Follower, Paused::Network]);
+}
+
+#[test]
+#[ignore = "takes two minutes; the stage interop_long runs it"]
+fn pause_disconnects_no_more_upgraded_sessions_than_before() {
+    check_pauses(Setup::Upgraded, &[Paused::Follower, Paused::Network]);
+}
+
+#[test]
+#[ignore = "takes two minutes; the stage interop_long runs it"]
+fn pause_under_an_apache_leader_disconnects_no_more_clients_than_before() {
+    check_pauses(Setup::ApacheLeader, &[Paused::Follower, Paused::Network]);
 }
