@@ -2,179 +2,22 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod fixture;
+
+mod silence;
+
 use jute::data::Stat;
-use jute::moves::{
-    self, Condition, GoAway, Message, Obstacle, Progress, Trailer, Watch, WatchType,
-};
-use jute::request::{AuthPacket, ConnectRequest, ReadRequest, SaslToken, xid};
-use jute::response::{ConnectResponse, GetDataResponse, ReplyHeader};
-use jute::{Decode as _, Encode, OpCode, Reader, Trailing};
-use relay::{Action, Credentials, Owners, Reason, Relay, Servers, Settings};
+use jute::moves::{self, Condition, Message, Obstacle, Watch, WatchType};
+use jute::request::{ReadRequest, xid};
+use jute::response::GetDataResponse;
+use jute::{Decode as _, Encode as _, OpCode};
+use relay::{Action, Credentials, Owners, Reason, Servers};
 use testkit::{Random, frames};
 
-const TIMEOUT_MS: i32 = 9_000;
-const GO_AWAY: Message<'_> =
-    Message::GoAway(GoAway { zxid: 77, asked_for_keeper: false, uses_keeper: false });
-
-const PROGRESS: Message<'_> = Message::Progress(Progress {
-    go_away: GoAway { zxid: 77, asked_for_keeper: false, uses_keeper: false },
-    answered: 70,
-});
-
-fn frame(parts: &[&[u8]]) -> Vec<u8> {
-    parts.concat().as_slice().to_bytes().to_vec()
-}
-
-fn request(xid: i32, op: i32, body: &impl Encode) -> Vec<u8> {
-    frame(&[&xid.to_bytes(), &op.to_bytes(), &body.to_bytes()])
-}
-
-fn write(xid: i32) -> Vec<u8> {
-    request(xid, OpCode::SetData.code(), &xid)
-}
-
-fn auth(xid: i32, scheme: &str, auth: &[u8]) -> Vec<u8> {
-    let packet = AuthPacket { auth_type: 0, scheme: scheme.into(), auth: Some(auth) };
-    request(xid, OpCode::Auth.code(), &packet)
-}
-
-fn reply(xid: i32, zxid: i64, body: &[u8]) -> Vec<u8> {
-    frame(&[&ReplyHeader { xid, zxid, err: 0 }.to_bytes(), body])
-}
-
-fn message(message: &Message<'_>) -> Vec<u8> {
-    reply(moves::XID, 0, &message.to_bytes())
-}
-
-fn granted(timeout_ms: i32) -> Vec<u8> {
-    connect_response(timeout_ms, 5)
-}
-
-fn connect_response(timeout_ms: i32, session_id: i64) -> Vec<u8> {
-    let (password, read_only) = (Some(&[7; 16][..]), Trailing(None));
-    let response =
-        ConnectResponse { protocol_version: 0, timeout_ms, session_id, password, read_only };
-    frame(&[&response.to_bytes()])
-}
-
-/// Returns the requests with which the proxy finds out what a server supports.
-fn questions() -> Vec<u8> {
-    [moves::REQUEST_2, moves::REQUEST].map(|it| auth(xid::AUTH, "ip", it)).concat()
-}
-
-/// Returns the responses to those, from a server that knows the requests in `known`.
-fn answers(known: &[&[u8]]) -> Vec<u8> {
-    let body = |it| {
-        if known.contains(&it) { SaslToken { token: Some(it) }.to_bytes().to_vec() } else { vec![] }
-    };
-    [moves::REQUEST_2, moves::REQUEST].map(|it| reply(xid::AUTH, 0, &body(it))).concat()
-}
-
-fn supported() -> Vec<u8> {
-    answers(&[moves::REQUEST_2, moves::REQUEST])
-}
-
-fn condition_of(opening: &[u8]) -> Option<Condition> {
-    let reader = &mut Reader::new(&opening[4..]);
-    ConnectRequest::decode(reader).unwrap();
-    Trailer::parse(reader.rest()).map(|it| it.condition)
-}
-
-struct Fixture {
-    relay: Relay,
-    now_ms: u64,
-}
-
-impl Fixture {
-    fn new() -> Self {
-        Self { relay: Relay::new(0, Settings::default()), now_ms: 0 }
-    }
-
-    /// Returns a relay with a session. `answer` is the response to its request for a `GoAway`.
-    fn connected_with(answer: &[u8]) -> Self {
-        let mut it = Self::new();
-        assert_eq!(it.client(&frames::connect()), b"");
-        assert_eq!(it.connect(), frames::connect());
-        assert_eq!(it.server(&granted(TIMEOUT_MS)), b"");
-        assert_eq!(it.sent(), questions());
-        assert_eq!(it.server(answer), granted(TIMEOUT_MS));
-        it
-    }
-
-    /// Returns a relay that has set its server aside, with `write(1)` unanswered.
-    fn with_silent_server() -> Self {
-        let mut it = Self::connected();
-        it.server(&[message(&Message::Alive(500)), message(&PROGRESS)].concat());
-        it.client(&write(1));
-        it.wait();
-        assert!(matches!(it.relay.next_action(), Some(Action::SetAside { .. })));
-        assert_eq!(it.now_ms, 1_200);
-        it
-    }
-
-    fn connected() -> Self {
-        Self::connected_with(&supported())
-    }
-
-    /// Passes bytes from the client, and returns what the server gets.
-    fn client(&mut self, bytes: &[u8]) -> Vec<u8> {
-        bytes.chunks(1).for_each(|byte| self.relay.on_client_input(self.now_ms, byte));
-        self.sent()
-    }
-
-    fn sent(&mut self) -> Vec<u8> {
-        let output = self.relay.server_output().to_vec();
-        self.relay.on_server_written(output.len());
-        output
-    }
-
-    /// Passes bytes from the server, and returns what the client gets.
-    fn server(&mut self, bytes: &[u8]) -> Vec<u8> {
-        bytes.chunks(1).for_each(|byte| self.relay.on_server_input(self.now_ms, byte));
-        let output = self.relay.client_output().to_vec();
-        self.relay.on_client_written(self.now_ms, output.len());
-        output
-    }
-
-    fn last_action(&mut self) -> Option<Action> {
-        std::iter::from_fn(|| self.relay.next_action()).last()
-    }
-
-    fn closed(&mut self) -> Option<Reason> {
-        let Action::Close(close) = self.last_action()? else { return None };
-        Some(close.reason)
-    }
-
-    fn wait(&mut self) {
-        self.now_ms = self.relay.wake_at_ms();
-        self.relay.on_timer(self.now_ms);
-    }
-
-    /// Completes the dial, and returns what the server gets first.
-    fn connect(&mut self) -> Vec<u8> {
-        assert!(matches!(self.last_action(), Some(Action::Dial { .. })));
-        self.relay.on_server_connected(self.now_ms, &Credentials::default(), [0; 16]);
-        self.sent()
-    }
-
-    /// Plays a new server until it has the old one's messages, and returns those.
-    fn resume(&mut self) -> Vec<u8> {
-        let opening = self.connect();
-        let reader = &mut Reader::new(&opening[4..]);
-        let asked = ConnectRequest::decode(reader).unwrap();
-        let trailer = Trailer::parse(reader.rest()).unwrap();
-        assert_eq!(
-            (asked.session_id, trailer.last_zxid_seen, asked.timeout_ms),
-            (5, 77, TIMEOUT_MS)
-        );
-        // A server that ignores the trailer must refuse a strict move.
-        assert_eq!(asked.last_zxid_seen, if trailer.condition.is_strict { i64::MAX } else { 77 });
-        assert_eq!(self.server(&granted(TIMEOUT_MS)), b"");
-        self.sent();
-        assert_eq!(self.server(&supported()), b"");
-        self.sent()
-    }
-}
+use crate::fixture::{
+    Fixture, GO_AWAY, PROGRESS, TIMEOUT_MS, answers, auth, condition_of, granted, message,
+    questions, reply, request, supported, write,
+};
 
 #[test]
 fn move_sends_the_watches_and_then_exactly_the_unanswered_requests() {
@@ -257,98 +100,12 @@ fn crash_sends_no_request_if_the_leader_refuses_the_condition() {
 }
 
 #[test]
-fn silent_server_loses_the_session_to_one_that_grants_it() {
-    let mut it = Fixture::with_silent_server();
-    assert_eq!(it.resume(), request(moves::XID, moves::OP, &GO_AWAY));
-    assert!(!it.relay.wants_silent_server_input());
-    it.server(&message(&Message::Restored));
-    assert_eq!(it.last_action(), Some(Action::Moved { took_ms: 0, is_after_crash: true }));
-    assert_eq!(it.sent(), write(1));
-}
-
-#[test]
-fn silent_server_keeps_the_session_unless_another_one_grants_it() {
-    let response = reply(1, 78, b"ok");
-    for end in ["refused", "expired", "answer while dialing", "answer in a handshake"] {
-        let mut it = Fixture::with_silent_server();
-        assert_eq!(it.client(&write(2)), b"");
-        if end != "answer while dialing" {
-            it.connect();
-        }
-        match end {
-            "refused" => drop(it.server(&granted(moves::OUTDATED_TIMEOUT_MS))),
-            "expired" => drop(it.server(&granted(0))),
-            _ => it.relay.on_silent_server_input(it.now_ms, &response[..3]),
-        }
-        while it.relay.wake_at_ms() <= 2_200 {
-            assert_eq!(end, "answer in a handshake");
-            it.wait();
-        }
-        assert_eq!(it.last_action(), Some(Action::Return), "{end}");
-        assert_eq!(it.sent(), write(2));
-        let rest = &response[if end.starts_with("answer") { 3 } else { 0 }..];
-        assert_eq!(it.server(rest), response);
-    }
-}
-
-#[test]
-fn silent_server_is_given_up_only_after_the_leader_has_reported_a_write() {
-    const EXECUTED: i64 = moves::EXECUTED_SESSION_ID;
-    // In the last row, the refusal ends a pause of the whole network.
-    for (session_id, refused_ms, answers, closed_ms) in [
-        (EXECUTED, 1_200, false, 6_000),
-        (EXECUTED, 1_200, true, 19_200),
-        (0, 1_200, false, 19_200),
-        (EXECUTED, 8_000, false, 12_000),
-    ] {
-        let mut it = Fixture::with_silent_server();
-        it.connect();
-        it.now_ms = refused_ms;
-        it.server(&connect_response(moves::OUTDATED_TIMEOUT_MS, session_id));
-        assert_eq!((it.last_action(), it.client(&write(2))), (Some(Action::Return), write(2)));
-        if answers {
-            assert_eq!(it.server(&reply(1, 78, b"ok")), reply(1, 78, b"ok"));
-        }
-        it.wait();
-        let reason = if closed_ms == 19_200 { Reason::Idle } else { Reason::ServerLost };
-        assert_eq!((it.now_ms, it.closed()), (closed_ms, Some(reason)));
-    }
-}
-
-#[test]
-fn silence_that_follows_an_overdue_ping_does_not_renew_the_session() {
-    let mut it = Fixture::connected();
-    it.now_ms = 2_900;
-    it.server(&[message(&Message::Alive(500)), message(&PROGRESS)].concat());
-    it.relay.on_timer(8_000);
-    assert_eq!(it.last_action(), None);
-    it.now_ms = 8_000;
-    it.client(&write(1));
-    assert_eq!(it.relay.wake_at_ms(), 9_200);
-}
-
-#[test]
 fn client_that_has_sent_nothing_for_its_timeout_does_not_move() {
     for (now_ms, closed) in [(9_000, None), (9_001, Some(Reason::Idle))] {
         let mut it = Fixture::connected();
         it.now_ms = now_ms;
         it.server(&message(&GO_AWAY));
         assert_eq!(it.closed(), closed);
-    }
-}
-
-#[test]
-fn silence_has_no_effect_on_a_session_that_cannot_move() {
-    let (login, half) = (request(1, OpCode::Sasl.code(), &0), &reply(2, 78, b"data")[..21]);
-    let reports = [message(&Message::Alive(500)), message(&PROGRESS)].concat();
-    let draining = message(&Message::Watches(Vec::new()));
-    for from_server in [[&reply(1, 0, b"")[..], &reports], [&reports, half], [&reports, &draining]]
-    {
-        let mut it = Fixture::connected();
-        it.client(&[login.clone(), write(2)].concat());
-        it.server(&from_server.concat());
-        it.relay.on_timer(5_000);
-        assert_eq!((it.last_action(), it.relay.wake_at_ms()), (None, 18_000));
     }
 }
 
