@@ -5,12 +5,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use e2e::local::ensemble::Ensemble;
-use e2e::local::links::Link;
 use e2e::local::server::Kind::Zab;
 use e2e::local::server::TIMEOUT;
 use jute::data::Stat;
 use jute::request::{AddWatchRequest, CreateRequest, GivenAcl, ReadRequest, SetDataRequest};
 use jute::{Decode as _, OpCode};
+use testkit::forwarder::Link;
 use testkit::process::Process;
 use testkit::raw_client::RawClient;
 use testkit::wait::poll_for;
@@ -86,6 +86,27 @@ fn client_is_disconnected_six_seconds_after_its_follower_is_lost_in_a_write() {
     let waited = lost.elapsed();
     assert!((5..9).contains(&waited.as_secs()), "the client has waited for {waited:?}");
     assert_eq!(root_version(&mut RawClient::resume(it.address, &session).unwrap()), 1);
+}
+
+#[test]
+fn leader_that_pauses_in_a_write_for_eight_seconds_keeps_its_client() {
+    let mut it = Fixture::start("proxy-paused-write", "", true);
+    let (mut direct, links) = (it.direct(), it.ensemble.links());
+    // The server says for the first time that it is alive.
+    sleep(Duration::from_secs(1));
+    // The followers log the write, but the leader does not learn that.
+    let followers = [1, 2, 3].into_iter().filter(|id| *id != it.server);
+    followers.for_each(|id| links.set(id, it.server, Link::Silent));
+    let write = SetDataRequest { data: Some(b"in flight"), version: 0, ..set("/") };
+    let xid = it.client.send(OpCode::SetData, &write).unwrap();
+    let is_logged = || Ok(it.ensemble.log_files_contain(it.other, b"in flight")?.then_some(()));
+    poll_for(TIMEOUT, "a follower to log the write", is_logged).unwrap();
+    it.ensemble.running(it.server).unwrap().pause().unwrap();
+    links.heal();
+    sleep(Duration::from_secs(8));
+    assert_eq!(root_version(&mut direct), 1);
+    it.ensemble.running(it.server).unwrap().resume().unwrap();
+    assert_eq!(it.client.receive(xid).unwrap().err, 0);
 }
 
 #[test]

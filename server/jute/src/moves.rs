@@ -37,8 +37,8 @@ pub const REQUEST_2: &[u8] = b"zab-proxy/2";
 /// The timeout in the connect response if a [`Condition`] does not hold.
 pub const OUTDATED_TIMEOUT_MS: i32 = -1;
 
-/// The session id in that response if the leader has executed a later write of the session. Any
-/// other refusal has 0.
+/// The session id in that response if the current leader has executed a later write of the session.
+/// Any other refusal has 0.
 pub const EXECUTED_SESSION_ID: i64 = -1;
 
 /// The highest [`Condition::attempt`]. A move ends long before it has made as many.

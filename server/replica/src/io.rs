@@ -73,7 +73,7 @@ pub enum PeerMessage {
         valid: bool,
         /// The condition that decided the result.
         checked: Option<Condition>,
-        /// Whether that condition fails because the session has a later write.
+        /// Whether that condition fails because this leader has proposed a write of the session.
         is_executed: bool,
     },
     /// SYNC, from leader to learner: the response to the oldest `sync` forwarded on this link.
@@ -453,7 +453,7 @@ pub enum ShardOutput {
     Outdated {
         /// The connection to respond on.
         client: Client,
-        /// Whether the leader has said that the session has a later write.
+        /// Whether the leader has said that it has proposed a later write of the session.
         is_executed: bool,
     },
     /// This server cannot tell whether a session is alive. The shard closes the connection without

@@ -335,7 +335,7 @@ impl Replica {
                     Role::Looking => {}
                 }
                 if self.config.features.local_sessions == LocalSessions::Upgradable {
-                    outputs.push(Output::Shard(ShardOutput::SessionUpgraded { session }));
+                    insert_before_applied(ShardOutput::SessionUpgraded { session }, outputs);
                 }
             }
             // An upgrade of a local session may follow the close, and that session must expire too.
@@ -524,13 +524,18 @@ impl Replica {
 }
 
 /// Tells the shards that the session of a transaction has moved, unless it has ended. They must
-/// learn that before the transaction's `Applied`, which is the last of `outputs`.
+/// learn that before the transaction's `Applied`.
 fn report_move(header: &TxnHeader, outputs: &mut Vec<Output>) {
-    debug_assert!(matches!(outputs.last(), Some(Output::Shard(ShardOutput::Applied { .. }))));
     if header.op != OpCode::CloseSession {
         let moved = ShardOutput::SessionMoved { session: SessionId(header.client_id) };
-        outputs.insert(outputs.len() - 1, Output::Shard(moved));
+        insert_before_applied(moved, outputs);
     }
+}
+
+/// Adds an output before the `Applied` of the current transaction, which stays the last one.
+fn insert_before_applied(output: ShardOutput, outputs: &mut Vec<Output>) {
+    debug_assert!(matches!(outputs.last(), Some(Output::Shard(ShardOutput::Applied { .. }))));
+    outputs.insert(outputs.len() - 1, Output::Shard(output));
 }
 
 /// Whether an output requires all delivered transactions to be applied first. That can stall the

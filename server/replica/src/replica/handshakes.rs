@@ -125,9 +125,13 @@ impl Replica {
     }
 
     /// Whether this server leads, and has proposed a write that contradicts `condition`.
+    ///
+    /// An earlier leader's write does not count. That leader may only have paused, and then answers
+    /// its clients however late it rejoins. A learner that pauses for `syncLimit` does not.
     pub(super) fn has_executed(&self, session: SessionId, condition: Option<Condition>) -> bool {
+        let write = condition.and_then(|it| self.recent_writes.last_write(session, it));
         matches!(self.role, Role::Leader(_))
-            && condition.is_some_and(|it| self.recent_writes.has_later_write(session, it))
+            && write.is_some_and(|zxid| zxid.epoch() == self.holding.served_epoch)
     }
 
     /// Whether a transaction shows each resumption under this leader.

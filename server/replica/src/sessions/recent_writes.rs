@@ -76,9 +76,9 @@ impl RecentWrites {
             && later.all(|it| it.attempt().is_some_and(|attempt| attempt < condition.attempt))
     }
 
-    /// Whether a write is known to contradict `condition`. A failed one counts too.
-    pub(crate) fn has_later_write(&self, session: SessionId, condition: Condition) -> bool {
-        self.later(session, condition).any(|it| !is_move_xid(it.xid))
+    /// Returns the last write that is known to contradict `condition`. A failed one counts too.
+    pub(crate) fn last_write(&self, session: SessionId, condition: Condition) -> Option<Zxid> {
+        self.later(session, condition).find(|it| !is_move_xid(it.xid)).map(|it| Zxid(it.zxid))
     }
 
     fn later(&self, session: SessionId, condition: Condition) -> impl Iterator<Item = &Entry> {
@@ -107,7 +107,7 @@ mod tests {
     fn strict_condition_fails_before_the_oldest_known_transaction() {
         let mut writes = RecentWrites::after(Zxid(5));
         assert!(!writes.allows(SessionId(1), condition(4, 0)));
-        assert!(!writes.has_later_write(SessionId(1), condition(4, 0)));
+        assert_eq!(writes.last_write(SessionId(1), condition(4, 0)), None);
         assert!(writes.allows(SessionId(1), Condition { is_strict: false, ..condition(4, 0) }));
         (6..=6 + LEN_MAX as i64).for_each(|zxid| push(&mut writes, 2, 7, zxid, ErrorCode::NoNode));
         assert_eq!([5, 6].map(|it| writes.allows(SessionId(1), condition(it, 0))), [false, true]);
@@ -128,8 +128,8 @@ mod tests {
             let mut writes = RecentWrites::after(Zxid(5));
             push(&mut writes, session, cxid, 6, code);
             assert_eq!(writes.allows(SessionId(1), condition(5, 1)), is_allowed, "{cxid} {code}");
-            let is_write = (session, cxid, code) == (1, 7, ErrorCode::NoNode);
-            assert_eq!(writes.has_later_write(SessionId(1), condition(5, 1)), is_write);
+            let is_write = (session, code) == (1, ErrorCode::NoNode) && cxid == 7;
+            assert_eq!(writes.last_write(SessionId(1), condition(5, 1)).is_some(), is_write);
             assert!(writes.allows(SessionId(1), condition(6, 1)));
             writes.truncate(Zxid(5));
             assert!(writes.allows(SessionId(1), condition(5, 1)));

@@ -5,7 +5,6 @@
 //! like a shard on another thread. It reports this to the core, which does not start its next chunk
 //! until the shard has caught up.
 
-use jute::moves::{EXECUTED_SESSION_ID, OUTDATED_TIMEOUT_MS};
 use tree::{DataTree, WatchTable};
 
 use super::Shard;
@@ -164,8 +163,7 @@ impl Shard {
             }
             ShardOutput::Refused { client } => self.on_refused(client.connection, SessionId(0), 0),
             ShardOutput::Outdated { client, is_executed } => {
-                let session = SessionId(if is_executed { EXECUTED_SESSION_ID } else { 0 });
-                self.on_refused(client.connection, session, OUTDATED_TIMEOUT_MS);
+                self.on_outdated(client.connection, is_executed);
             }
             ShardOutput::Undecided { client } => self.close(client.connection),
             ShardOutput::Reply { client, xid, zxid, outcome } => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use jute::keeper::XID_64_VERSION;
-use jute::moves::Trailer;
+use jute::moves::{EXECUTED_SESSION_ID, OUTDATED_TIMEOUT_MS, Trailer};
 use jute::request::ConnectRequest;
 use jute::response::ConnectResponse;
 use jute::{Decode, Encode, OpCode, Reader, Trailing};
@@ -135,6 +135,12 @@ impl Shard {
         {
             self.close(old);
         }
+    }
+
+    /// Refuses a proxy's move whose condition does not hold.
+    pub(super) fn on_outdated(&mut self, id: ConnectionId, is_executed: bool) {
+        let session = SessionId(if is_executed { EXECUTED_SESSION_ID } else { 0 });
+        self.on_refused(id, session, OUTDATED_TIMEOUT_MS);
     }
 
     /// Closes a connection whose handshake the core refused.

@@ -327,9 +327,9 @@ fn upgraded_session_reports_its_earlier_watches_and_then_its_progress() {
     it.request(1, OpCode::Exists.code(), &ReadRequest { path: "/".into(), watch: true });
     assert_eq!(it.run(0).len(), 1);
     it.create_session(session);
-    it.core(ShardOutput::Applied { zxid: Zxid(2), changes: Changes::take(&mut Vec::new()) });
     for reports in [&["Data true", "Progress 2 2"][..], &[]] {
         it.core(ShardOutput::SessionUpgraded { session });
+        it.core(ShardOutput::Applied { zxid: Zxid(2), changes: Changes::take(&mut Vec::new()) });
         assert_eq!(it.run(0), reports);
     }
     it.change(1);

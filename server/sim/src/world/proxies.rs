@@ -69,7 +69,9 @@ impl World {
     }
 
     pub(super) fn proxy_receives(&mut self, client: usize, bytes: &[u8]) {
-        if self.phase == Phase::Safety && self.random.one_in(16) {
+        // Few connections last long enough for an upgrade, so those are reset more often.
+        let reset_odds = if self.has_upgraded(client) { 2 } else { 16 };
+        if self.phase == Phase::Safety && self.random.one_in(reset_odds) {
             self.reset_server_connection(client);
         }
         if self.phase == Phase::Safety && self.random.one_in(16) {
@@ -81,6 +83,15 @@ impl World {
             let at = self.after(self.profile.delay_us) + self.random.below(2 * MS);
             self.schedule_host(at, self.clients[client].host, HostEvent::Shed);
         }
+    }
+
+    /// Whether the session has become global on its proxy's current server connection.
+    fn has_upgraded(&self, client: usize) -> bool {
+        let (it, model) = (&self.clients[client], &self.check.model);
+        model.features.local_sessions == LocalSessions::Upgradable
+            && !it.resumes_global_session
+            && it.session.is_some_and(|(id, _)| !model.is_local(id))
+            && it.proxy.as_ref().is_some_and(|proxy| !proxy.has_moved)
     }
 
     /// Soon ends a server connection for the proxy alone. To the proxy that is a crash, but the
@@ -228,15 +239,14 @@ impl World {
 
     fn proxy_has_moved(&mut self, client: usize, is_after_crash: bool) {
         let was_silent = self.proxy_drops_silent_link(client);
-        let began_local = self.check.model.features.local_sessions == LocalSessions::Upgradable
-            && !self.clients[client].resumes_global_session;
+        let has_upgraded = self.has_upgraded(client);
         let Proxy { counts, has_lost_server, is_cut_off, has_moved, .. } = self.proxy(client);
         counts.moves += 1;
         if is_after_crash {
             counts.after_crashes += 1;
             counts.from_silence += u64::from(was_silent);
             counts.from_cut_off += u64::from(*is_cut_off && !was_silent);
-            counts.after_upgrades += u64::from(began_local && !*has_moved);
+            counts.after_upgrades += u64::from(has_upgraded);
         }
         (*has_lost_server, *is_cut_off, *has_moved) = (false, false, true);
     }
