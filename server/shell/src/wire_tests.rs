@@ -159,6 +159,14 @@ fn broadcast() -> Vec<Golden> {
             Learner,
             "00000006 ffffffffffffffff 00000009 01000000000000ab 01 ffffffff",
         ),
+        (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
+    ]
+}
+
+fn conditions() -> Vec<Golden> {
+    use RemoteRole::{Leader, Learner};
+    let session = SessionId(0x0100_0000_0000_00ab);
+    vec![
         (
             PeerMessage::Revalidate {
                 session,
@@ -180,13 +188,12 @@ fn broadcast() -> Vec<Golden> {
             "00000006 ffffffffffffffff 00000009 01000000000000ab 00 \
              00000001 00000009 636f6e646974696f6e 00000011 372c312c747275652c6578656375746564",
         ),
-        (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
     ]
 }
 
 #[test]
 fn messages_match_zookeeper_bytes_and_round_trip() {
-    for (message, to, hex) in synchronization().into_iter().chain(broadcast()) {
+    for (message, to, hex) in synchronization().into_iter().chain(broadcast()).chain(conditions()) {
         let bytes = bytes_of(hex);
         assert_eq!(encoded(&message, to), bytes, "{message:?}");
         let Received::Message(read) = decode(&bytes, sender(to)).unwrap() else {

@@ -10,6 +10,7 @@ use zab::{LinkId, MemberStatus, Message, Millis, Zxid};
 use super::servers::StopKind;
 use super::{Event, World, bug_injection};
 use crate::check::{Check, name};
+use crate::client::Client;
 use crate::coverage::RunProperty;
 use crate::host::HostEvent;
 use crate::injected_bugs::InjectedBug;
@@ -140,13 +141,11 @@ impl World {
                     check.on_established(host, *session);
                 }
                 Output::Shard(ShardOutput::Holding) => process.held_timer_calls = 0,
-                Output::Shard(output @ (ShardOutput::Halted | ShardOutput::CutOff)) => {
-                    if matches!(output, ShardOutput::Halted) {
-                        check.drop_local_sessions(host);
-                    }
-                    let clients = self.clients.iter_mut().filter(|it| it.host == host);
-                    clients.flat_map(|it| &mut it.proxy).for_each(|it| it.is_cut_off = true);
+                Output::Shard(ShardOutput::Halted) => {
+                    check.drop_local_sessions(host);
+                    note_cut_off(&mut self.clients, host);
                 }
+                Output::Shard(ShardOutput::CutOff) => note_cut_off(&mut self.clients, host),
                 Output::Shard(ShardOutput::SessionClosed { session }) => {
                     check.on_disconnected(host, *session);
                 }
@@ -472,4 +471,10 @@ fn format_task(task: &LogTask) -> String {
         LogTask::Read { after, .. } => format!("reads its log after {after}"),
         LogTask::TakeSnapshot { tree, .. } => format!("snapshots {}", Zxid(tree.last_zxid())),
     }
+}
+
+/// Records for the proxies' counts that a server has closed all its connections without stopping.
+fn note_cut_off(clients: &mut [Client], host: usize) {
+    let clients = clients.iter_mut().filter(|it| it.host == host);
+    clients.flat_map(|it| &mut it.proxy).for_each(|it| it.is_cut_off = true);
 }
