@@ -4,26 +4,25 @@
 //! clients. Each test prints its rows of the table, and fails if it disconnects a client in a cell
 //! in which the release of `proxy_pauses.txt` never did.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::SocketAddr;
+use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, RwLock};
-use std::thread::{scope, sleep, spawn};
+use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use e2e::local::links::Link;
 use e2e::local::server::Kind::{Java, Zab};
 use e2e::local::server::TIMEOUT;
 use jute::OpCode;
 use jute::request::{CreateRequest, GivenAcl, ReadRequest, SaslToken, SetDataRequest, xid};
 use rustix::process::Signal;
+use testkit::background::Background;
+use testkit::forwarder::{Forwarder, Link, Switch};
 use testkit::frames;
 use testkit::raw_client::{Encoded, RawClient, open_socket};
 
 use crate::proxy_process::{prepare_ensemble, start_proxy};
 
 const BASELINE: &str = include_str!("proxy_pauses.txt");
-static LARGE: [u8; 200_000] = [0; 200_000];
 const MEMBERS: [u8; 3] = [1, 2, 3];
 const PAUSES_MS: [u64; 5] = [300, 1_500, 3_000, 5_000, 10_000];
 
@@ -65,39 +64,26 @@ enum Work {
 const WORKS: [Work; 6] =
     [Work::Idle, Work::Reads, Work::LargeReads, Work::Writes, Work::BusyWrites, Work::SaslReads];
 
+/// Each session timeout, with the number of disconnected clients for each work.
+type Rows = [(i32, [usize; WORKS.len()]); 2];
+
 /// How a test directs its clients.
 #[derive(Default)]
 struct Control {
     is_pause_near: AtomicBool,
     is_over: AtomicBool,
-    /// Held during each request, except those of [`Work::BusyWrites`]. A server is stopped between
+    /// Held during each request, except those of [`Work::BusyWrites`]. A server pauses between
     /// them, because a rare interrupted request would make a cell fail only in some runs.
     requests: RwLock<()>,
 }
 
-/// Forwards loopback connections to `target`, except while `gate` is locked for writing.
-fn forward(target: SocketAddr, gate: &Arc<RwLock<()>>) -> SocketAddr {
-    let (listener, gate) = (TcpListener::bind("127.0.0.1:0").unwrap(), gate.clone());
-    let address = listener.local_addr().unwrap();
-    spawn(move || {
-        for near in listener.incoming().flatten() {
-            let Ok(far) = TcpStream::connect(target) else { continue };
-            let copies = (far.try_clone().unwrap(), near.try_clone().unwrap());
-            for (mut from, mut to) in [(near, far), copies] {
-                let (gate, mut buffer) = (gate.clone(), vec![0; 16 << 10]);
-                spawn(move || {
-                    loop {
-                        let length = from.read(&mut buffer).unwrap_or(0);
-                        drop(gate.read());
-                        if length == 0 || to.write_all(&buffer[..length]).is_err() {
-                            return drop(to.shutdown(Shutdown::Both));
-                        }
-                    }
-                });
-            }
-        }
-    });
-    address
+/// Stops the clients when it is dropped. After a panic, their scope would otherwise never end.
+struct Stop<'a>(&'a Control);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Relaxed);
+    }
 }
 
 /// Connects a client that gives up after two thirds of its timeout, as the libraries do.
@@ -153,15 +139,11 @@ fn succeeds(client: &mut RawClient, xid: i32) -> bool {
     replies.find(|it| it.xid == xid).is_some_and(|it| it.err == 0)
 }
 
-/// Runs three clients for each timeout and work through `address` during `fault`. Returns a row for
-/// each timeout, with the number of disconnected clients for each work.
-fn run_rows(
-    setup: Setup,
-    address: SocketAddr,
-    fault: impl FnOnce(&Control),
-) -> [(i32, [usize; WORKS.len()]); 2] {
+/// Runs three clients for each timeout and work through `address` during `fault`.
+fn run_rows(setup: Setup, address: SocketAddr, fault: impl FnOnce(&Control)) -> Rows {
     let control = &Control::default();
     scope(|scope| {
+        let stop = Stop(control);
         let start = |timeout_ms, kind| {
             let mut client = connect(address, timeout_ms);
             if setup == Setup::Upgraded {
@@ -178,7 +160,7 @@ fn run_rows(
         sleep(Duration::from_millis(100));
         fault(control);
         sleep(Duration::from_secs(2));
-        control.is_over.store(true, Relaxed);
+        drop(stop);
         rows.map(|(timeout_ms, cells)| {
             let lost = cells.map(|it| it.map(|client| usize::from(!client.join().unwrap())));
             (timeout_ms, lost.map(|it| it.iter().sum()))
@@ -196,8 +178,8 @@ fn worse_cells(row: &str, lost: [usize; WORKS.len()]) -> Vec<String> {
     worse.map(|column| format!("{row} {:?}", WORKS[column])).collect()
 }
 
-/// Prints and checks the rows of one setup.
-fn check_pauses(setup: Setup, faults: &[Paused]) {
+/// Runs one pause on a new ensemble, because servers tolerate more silence after an earlier one.
+fn run_pause(setup: Setup, paused: Paused, pause: Duration) -> Rows {
     let kinds = [Zab, Zab, if setup == Setup::ApacheLeader { Java } else { Zab }];
     let lines = match setup {
         Setup::Global | Setup::ApacheLeader => "",
@@ -205,55 +187,62 @@ fn check_pauses(setup: Setup, faults: &[Paused]) {
             "localSessionsEnabled=true\nlocalSessionsUpgradingEnabled=true\n"
         }
     };
-    let mut failures = Vec::new();
-    for &paused in faults {
-        let mut ensemble = prepare_ensemble(&format!("pause-{setup:?}-{paused:?}"), kinds, lines);
-        assert_eq!(ensemble.serve(&[2, 3]).unwrap(), 3);
-        create(&mut connect(ensemble.address(3).parse().unwrap(), 6_000), "/large", &LARGE, 0);
-        ensemble.start(1).unwrap();
-        let gate = Arc::new(RwLock::new(()));
-        let servers = MEMBERS.map(|id| forward(ensemble.address(id).parse().unwrap(), &gate));
-        let servers = servers.map(|it| it.to_string()).join(",");
-        for pause_ms in PAUSES_MS {
-            let leader = ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).unwrap();
-            let is_leader = matches!(paused, Paused::Leader | Paused::LeaderLinks);
-            let id = if is_leader { leader } else { leader % 3 + 1 };
-            let (proxy, address) = start_proxy(&ensemble, &servers);
-            let rows = run_rows(setup, address, |control| {
-                let wait = || {
-                    control.is_pause_near.store(false, Relaxed);
-                    sleep(Duration::from_millis(pause_ms));
-                };
-                match paused {
-                    Paused::Follower | Paused::Leader => {
-                        let between_requests = control.requests.write();
-                        ensemble.running(id).unwrap().pause().unwrap();
-                        drop(between_requests);
-                        wait();
-                        ensemble.running(id).unwrap().resume().unwrap();
-                    }
-                    Paused::FollowerLinks | Paused::LeaderLinks => {
-                        ensemble.links().set_between(&[id], Link::Silent);
-                        wait();
-                        ensemble.links().heal();
-                    }
-                    Paused::Network => {
-                        let _locked = gate.write();
-                        wait();
-                    }
-                    Paused::Proxy => {
-                        proxy.pause().unwrap();
-                        wait();
-                        proxy.signal(Signal::CONT).unwrap();
-                    }
-                }
-            });
-            for (timeout_ms, lost) in rows {
-                let (setup, paused) = (format!("{setup:?}"), format!("{paused:?}"));
-                let row = format!("{setup:12} {paused:13} {pause_ms:5} {timeout_ms:5} |");
-                println!("{row}{}", lost.map(|it| format!("{it:3}")).concat());
-                failures.extend(worse_cells(&row, lost));
+    let mut ensemble = prepare_ensemble(&format!("pause-{setup:?}-{paused:?}"), kinds, lines);
+    assert_eq!(ensemble.serve(&[2, 3]).unwrap(), 3);
+    let mut creator = connect(ensemble.address(3).parse().unwrap(), 30_000);
+    create(&mut creator, "/large", &vec![0; 200_000], 0);
+    ensemble.start(1).unwrap();
+    assert_eq!(ensemble.wait_until_healthy(&MEMBERS, TIMEOUT).unwrap(), 3);
+    let id = if matches!(paused, Paused::Leader | Paused::LeaderLinks) { 3 } else { 1 };
+    let (background, network) = (Background::new().unwrap(), Switch::default());
+    let servers = MEMBERS.map(|id| {
+        let forwarder = Forwarder::to(ensemble.address(id).parse().unwrap());
+        forwarder.switched_by(&network).start(&background).unwrap().to_string()
+    });
+    let (proxy, address) = start_proxy(&ensemble, &servers.join(","));
+    run_rows(setup, address, |control| {
+        let wait = || {
+            control.is_pause_near.store(false, Relaxed);
+            sleep(pause);
+        };
+        match paused {
+            Paused::Follower | Paused::Leader => {
+                let between_requests = control.requests.write();
+                ensemble.running(id).unwrap().pause().unwrap();
+                drop(between_requests);
+                wait();
+                ensemble.running(id).unwrap().resume().unwrap();
             }
+            Paused::FollowerLinks | Paused::LeaderLinks => {
+                let between_requests = control.requests.write();
+                ensemble.links().set_between(&[id], Link::Silent);
+                drop(between_requests);
+                wait();
+                ensemble.links().heal();
+            }
+            Paused::Network => {
+                network.set(Link::Silent);
+                wait();
+                network.set(Link::Healthy);
+            }
+            Paused::Proxy => {
+                proxy.pause().unwrap();
+                wait();
+                proxy.signal(Signal::CONT).unwrap();
+            }
+        }
+    })
+}
+
+/// Prints and checks the rows of one setup.
+fn check_pauses(setup: Setup, faults: &[Paused]) {
+    let mut failures = Vec::new();
+    for (&paused, pause_ms) in faults.iter().flat_map(|it| PAUSES_MS.map(|ms| (it, ms))) {
+        for (timeout_ms, lost) in run_pause(setup, paused, Duration::from_millis(pause_ms)) {
+            let (setup, paused) = (format!("{setup:?}"), format!("{paused:?}"));
+            let row = format!("{setup:12} {paused:13} {pause_ms:5} {timeout_ms:5} |");
+            println!("{row}{}", lost.map(|it| format!("{it:3}")).concat());
+            failures.extend(worse_cells(&row, lost));
         }
     }
     assert!(failures.is_empty(), "these cells are worse than the baseline: {failures:#?}");
