@@ -6,6 +6,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod proxy_process;
+
 mod abuse;
 mod admin_server;
 mod apache_learners;
@@ -42,7 +44,6 @@ mod procedures;
 mod protocol_conformance;
 mod proxy;
 mod proxy_pauses;
-mod proxy_process;
 mod proxy_silence;
 mod quorum_tls;
 

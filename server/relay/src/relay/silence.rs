@@ -1,8 +1,8 @@
 //! Tries to move a session away from a silent server, without giving that server up.
 //!
 //! A paused server looks like a lost one. Its connection therefore stays open until another server
-//! has granted the session. If none does, the relay returns to it and keeps waiting. That wait has a
-//! limit only if the leader has executed a write, because no later attempt can succeed then.
+//! has granted the session. If none does, the relay returns to it and keeps waiting. That wait has
+//! a limit only if the leader has executed a write, because no later attempt can succeed then.
 
 use std::mem::replace;
 
