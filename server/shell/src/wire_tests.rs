@@ -155,10 +155,18 @@ fn broadcast() -> Vec<Golden> {
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 ffffffff",
         ),
         (
-            PeerMessage::Revalidated { session, valid: true, checked: None },
+            PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false },
             Learner,
             "00000006 ffffffffffffffff 00000009 01000000000000ab 01 ffffffff",
         ),
+        (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
+    ]
+}
+
+fn conditions() -> Vec<Golden> {
+    use RemoteRole::{Leader, Learner};
+    let session = SessionId(0x0100_0000_0000_00ab);
+    vec![
         (
             PeerMessage::Revalidate {
                 session,
@@ -169,13 +177,23 @@ fn broadcast() -> Vec<Golden> {
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 \
              00000001 00000009 636f6e646974696f6e 00000008 372c312c74727565",
         ),
-        (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
+        (
+            PeerMessage::Revalidated {
+                session,
+                valid: false,
+                checked: Some(Condition { after: 7, attempt: 1, is_strict: true }),
+                is_executed: true,
+            },
+            Learner,
+            "00000006 ffffffffffffffff 00000009 01000000000000ab 00 \
+             00000001 00000009 636f6e646974696f6e 00000011 372c312c747275652c6578656375746564",
+        ),
     ]
 }
 
 #[test]
 fn messages_match_zookeeper_bytes_and_round_trip() {
-    for (message, to, hex) in synchronization().into_iter().chain(broadcast()) {
+    for (message, to, hex) in synchronization().into_iter().chain(broadcast()).chain(conditions()) {
         let bytes = bytes_of(hex);
         assert_eq!(encoded(&message, to), bytes, "{message:?}");
         let Received::Message(read) = decode(&bytes, sender(to)).unwrap() else {

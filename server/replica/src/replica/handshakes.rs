@@ -110,8 +110,9 @@ impl Replica {
                     || (is_strict && learner.writes.owns(session)),
             ),
         };
+        let is_executed = is_outdated && self.has_executed(session, condition);
         match is_outdated {
-            true => Some(ShardOutput::Outdated { client }),
+            true => Some(ShardOutput::Outdated { client, is_executed }),
             false => (is_taken || changes_timeout).then_some(ShardOutput::Undecided { client }),
         }
     }
@@ -121,6 +122,16 @@ impl Replica {
         condition.is_none_or(|it| {
             (self.logs_moves() || !it.is_strict) && self.recent_writes.allows(session, it)
         })
+    }
+
+    /// Whether this server leads, and has proposed a write that contradicts `condition`.
+    ///
+    /// An earlier leader's write does not count. That leader may only have paused, and then answers
+    /// its clients however late it rejoins. A learner that pauses for `syncLimit` does not.
+    pub(super) fn has_executed(&self, session: SessionId, condition: Option<Condition>) -> bool {
+        let write = condition.and_then(|it| self.recent_writes.last_write(session, it));
+        matches!(self.role, Role::Leader(_))
+            && write.is_some_and(|zxid| zxid.epoch() == self.holding.served_epoch)
     }
 
     /// Whether a transaction shows each resumption under this leader.
