@@ -1,7 +1,6 @@
 //! `zab proxy` as a process, which a test can stop with a signal or take from another release.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind;
@@ -18,11 +17,10 @@ pub(crate) fn prepare_ensemble(name: &str, kinds: [Kind; 3], lines: &str) -> Ens
     ensemble
 }
 
-/// Starts the proxy of `ZAB_CLI` if that is set, or else of `target/release/zab`. Its log is in the
-/// ensemble's directory. Returns the process and the address for clients.
+/// Starts `zab proxy`, with its log in the ensemble's directory. Returns the process and the address
+/// for clients.
 pub(crate) fn start_proxy(ensemble: &Ensemble, servers: &str) -> (Process, SocketAddr) {
-    let default = || e2e::repository().join("target/release/zab");
-    let mut zab = command(std::env::var_os("ZAB_CLI").map_or_else(default, PathBuf::from));
+    let mut zab = command(e2e::zab_binary());
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
     zab.args(["proxy", "--server", servers, "--listen", &address.to_string()]);
     let log = ensemble.directory().join(format!("proxy-{}.log", address.port()));
