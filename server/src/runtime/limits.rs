@@ -37,6 +37,7 @@ pub(crate) fn shard_limits(config: &Config) -> Limits {
         hash_seed: random_u64(),
         tick_ms: config.ensemble.tick_ms,
         is_standalone: config.ensemble.is_standalone(),
+        holds_connections: process.hold_connections_ms > 0,
         frame_bytes_max: process.frame_bytes_max,
         pending_per_server: Load {
             requests: process.outstanding_max,

@@ -92,9 +92,10 @@ impl Relay {
         self.return_to_silent_server(now_ms);
         if is_still_silent {
             // A late refusal may follow a pause of the whole network. The old connection then
-            // needs time for its retransmissions.
+            // needs time for its next retransmission, and TCP doubles the interval of those.
             let limit_ms = self.settings.silence_ms_max;
-            let until_ms = (self.server_active_ms + limit_ms).max(now_ms + limit_ms * 2 / 3);
+            let grace_ms = (limit_ms * 2 / 3).max(now_ms - self.server_active_ms);
+            let until_ms = (self.server_active_ms + limit_ms).max(now_ms + grace_ms);
             self.state = State::Overdue { until_ms };
         }
     }

@@ -51,7 +51,7 @@ fn silent_server_is_given_up_only_after_the_leader_has_reported_a_write() {
         (EXECUTED, 1_200, false, 6_000),
         (EXECUTED, 1_200, true, 19_200),
         (0, 1_200, false, 19_200),
-        (EXECUTED, 8_000, false, 12_000),
+        (EXECUTED, 8_000, false, 16_000),
     ] {
         let mut it = Fixture::with_silent_server();
         it.connect();

@@ -94,7 +94,8 @@ impl Shard {
             if connection.state == ConnectionState::Ready
                 && next_call_ms > connection.session_timeout_ms() / TIMEOUT_DIVISOR
             {
-                state.give_up(connection);
+                // The client needs the rest of its timeout to reconnect, so a proxy must not search.
+                state.close(connection);
             }
         }
     }

@@ -92,6 +92,8 @@ pub struct Limits {
     pub tick_ms: u64,
     /// Whether the server belongs to no ensemble.
     pub is_standalone: bool,
+    /// Whether the server holds its connections during an election (`zab.holdConnectionsMs`).
+    pub holds_connections: bool,
     /// The maximum size of a frame (`jute.maxbuffer`).
     pub frame_bytes_max: usize,
     /// The maximum size of a frame that needs no permit. A connection may always have one such
@@ -128,6 +130,7 @@ impl Default for Limits {
             hash_seed: 0,
             tick_ms: 2000,
             is_standalone: false,
+            holds_connections: true,
             frame_bytes_max: 0xf_ffff,
             small_frame_bytes_max: 16 << 10,
             pending_per_connection: Load { requests: 1000, bytes: 1 << 20 },

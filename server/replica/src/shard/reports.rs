@@ -74,8 +74,11 @@ impl ShardState {
     /// Closes a connection because this server cannot serve it. No request has caused that, so a
     /// proxy gets no [`Message::Closing`], and moves the session as after a crash.
     pub(super) fn give_up(&mut self, connection: &mut Connection) {
-        self.report_progress(connection);
-        self.stop_reports(connection.id);
+        // A leader without holds grants no such move, so the attempts would only delay the client.
+        if self.limits.holds_connections {
+            self.report_progress(connection);
+            self.stop_reports(connection.id);
+        }
         self.close(connection);
     }
 

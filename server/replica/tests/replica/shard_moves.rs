@@ -339,12 +339,14 @@ fn upgraded_session_reports_its_earlier_watches_and_then_its_progress() {
 #[test]
 fn server_that_is_cut_off_ends_with_its_progress_in_place_of_closing() {
     use ShardOutput::{CutOff, Halted, Holding};
-    for (outputs, reports) in [
-        (vec![CutOff], &["Progress 2 2"][..]),
-        (vec![Halted], &["Progress 2 2"]),
-        (vec![Holding, Halted], &[]),
+    for (outputs, holds_connections, reports) in [
+        (vec![CutOff], true, &["Progress 2 2"][..]),
+        (vec![Halted], true, &["Progress 2 2"]),
+        (vec![Holding, Halted], true, &[]),
+        (vec![Halted], false, &["Closing"]),
     ] {
-        let mut it = Fixture::proxied(GLOBAL);
+        let mut it = Fixture::with(GLOBAL, Limits { holds_connections, ..Limits::default() });
+        it.ask(moves::REQUEST);
         it.ask(moves::REQUEST_2);
         it.change(1);
         outputs.into_iter().for_each(|output| it.core(output));
