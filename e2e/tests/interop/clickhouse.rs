@@ -194,7 +194,7 @@ fn fill_tree(python: &str, root: &str, lines: &str, is_proxied: bool) -> Result<
     Ok(())
 }
 
-/// The znodes are those that the operator makes for a tenant. ClickHouse logs in as the stored user.
+/// The znodes are like those of a tenant, and ClickHouse logs in as its stored user.
 #[test]
 fn tenant_at_its_quota_fails_only_the_query_and_can_make_room() -> Result<()> {
     let lines = format!(

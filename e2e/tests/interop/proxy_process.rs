@@ -17,8 +17,8 @@ pub(crate) fn prepare_ensemble(name: &str, kinds: [Kind; 3], lines: &str) -> Ens
     ensemble
 }
 
-/// Starts `zab proxy`, with its log in the ensemble's directory. Returns the process and the address
-/// for clients.
+/// Starts `zab proxy`, with its log in the ensemble's directory. Returns the process and the
+/// address for clients.
 pub(crate) fn start_proxy(ensemble: &Ensemble, servers: &str) -> (Process, SocketAddr) {
     let mut zab = command(e2e::zab_binary());
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()));

@@ -121,8 +121,8 @@ impl<'a> KeptPasswords<'a> {
             .then_some(copy)
     }
 
-    /// Adds the empty copy of a tenant that would otherwise count as another site's. Returns whether
-    /// it did. The tenant must not be stored before the copy is, or no site would revoke it.
+    /// Adds the empty copy of a tenant that would otherwise count as another site's. Returns
+    /// whether it did. The copy must be written before the tenant is, or no site would revoke it.
     pub(super) fn claim_tenant(&mut self, account: &Account) -> bool {
         let is_missing = account.is_tenant() && self.is_foreign(&account.uid);
         if is_missing {

@@ -36,7 +36,7 @@ pub(super) struct User {
     pub resource: ZabUser,
     /// The account, or the reason why the resource is refused.
     pub account: Result<Account, Problem>,
-    /// The Secrets. A tenant's are unknown if the read has failed, so that it delays nobody else.
+    /// The Secrets. A tenant's are unknown if the read has failed, so that no other user waits.
     pub secrets: Option<Secrets>,
     cache: SecretCache,
 }
@@ -79,8 +79,8 @@ impl User {
     }
 }
 
-/// Lists the users in `namespace` whose `spec.cluster` is `name`. Returns `None` if the operator may
-/// not list them.
+/// Lists the users in `namespace` whose `spec.cluster` is `name`. Returns `None` if the operator
+/// may not list them.
 pub(super) async fn resources(
     client: &Client,
     (namespace, name): &Key,

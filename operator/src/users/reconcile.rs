@@ -60,6 +60,14 @@ struct Settled {
     until_s: Option<i64>,
 }
 
+impl Settled {
+    /// Returns the time until the next poll, or until a deadline that is earlier.
+    fn delay(&self, poll: Duration, now: Timestamp) -> Duration {
+        let left_s = self.until_s.map(|until_s| until_s.saturating_sub(now.as_second()).max(1));
+        left_s.map_or(poll, |left_s| poll.min(Duration::from_secs(left_s.unsigned_abs())))
+    }
+}
+
 impl Context {
     /// Notes that a user was created, changed or deleted. `reference` has its namespace and its
     /// `spec.cluster`. Returns the key of its ensemble.
@@ -193,7 +201,7 @@ async fn reconcile_key(
         };
         let verdict = pass.run(&users, may_revoke).await.filter(|_| takes_tenants);
         if verdict.is_some() || !takes_tenants {
-            // The condition is no decision, so it may follow a search that has outlasted the window.
+            // The condition is no decision, so it may follow a search that outlasted the window.
             let writer = (context.window(), &context.recorder);
             pass.is_finished &= tenants::report(writer, &cluster, verdict).await;
         }
@@ -207,13 +215,10 @@ async fn reconcile_key(
     }
     let is_polled = has_locals || takes_tenants;
     let Some(settled) = settled else {
-        return Ok(Some(
-            context.retry(key, if is_polled { POLL } else { RETRY_WITHOUT_USERS_MAX }),
-        ));
+        let delay_max = if is_polled { POLL } else { RETRY_WITHOUT_USERS_MAX };
+        return Ok(Some(context.retry(key, delay_max)));
     };
-    let poll = if has_locals { POLL } else { POLL_TENANTS };
-    let left_s = settled.until_s.map(|until_s| until_s.saturating_sub(now.as_second()).max(1));
-    let delay = left_s.map_or(poll, |left_s| poll.min(Duration::from_secs(left_s.unsigned_abs())));
+    let delay = settled.delay(if has_locals { POLL } else { POLL_TENANTS }, now);
     context.update(key, |memory| (memory.settled, memory.retries) = (Some(settled), 0));
     Ok(is_polled.then_some(delay))
 }

@@ -68,7 +68,7 @@ impl Tenants {
 
 /// Lists the users of all namespaces that name the ensemble `key` with its namespace, oldest first.
 pub(super) async fn list(client: &Client, key: &Key) -> Result<Vec<ZabUser>, String> {
-    // A namespace's admin can write a status that cannot be parsed, which must stop nobody else.
+    // A namespace's admin can write a status that cannot be parsed, which must stop no other user.
     let api = Api::<DeserializeGuard<ZabUser>>::all(client.clone());
     let target = format!("{}/{}", key.0, key.1);
     let pages = async {

@@ -93,14 +93,19 @@ fn with_clients(
     sessions.close()
 }
 
-/// Returns the requests per minute of the service accounts outside `kube-system`.
+/// Returns the requests per minute for the kinds that the controller of users reads or writes.
+/// Watches do not count: all are renewed together every five minutes, with or without tenants.
 fn requests_per_minute(kubectl: &Kubectl) -> Result<f64> {
+    let kinds = ["events", "namespaces", "persistentvolumeclaims", "pods", "secrets", "zab"];
     let count = || {
         let metrics = kubectl.run(&["get", "--raw=/metrics"])?;
-        let series =
-            "apiserver_flowcontrol_dispatched_requests_total{flow_schema=\"service-accounts\"";
-        let line = metrics.lines().find(|it| it.starts_with(series)).context("no such series")?;
-        anyhow::Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)
+        let lines = metrics.lines().filter(|line| {
+            line.starts_with("apiserver_request_total{")
+                && !line.contains("verb=\"WATCH\"")
+                && kinds.iter().any(|kind| line.contains(&format!(",resource=\"{kind}")))
+        });
+        let counts = lines.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<f64>());
+        anyhow::Ok(counts.sum::<Result<f64, _>>()?)
     };
     // The reconciles that the last writes have caused end first.
     sleep(Duration::from_secs(10));
@@ -217,7 +222,8 @@ fn hundred_tenants_add_at_most_twenty_requests_a_minute() {
             shop.run_for(TIMEOUT, &wait)?;
             let after = requests_per_minute(owner)?;
             eprintln!("requests per minute: {before:.1} without tenants, {after:.1} with 100");
-            ensure!(after - before <= 20.0);
+            // Their Secrets alone take ten, so a lower count has missed requests.
+            ensure!((9.0..=20.0).contains(&(after - before)));
             Ok(())
         })
     });

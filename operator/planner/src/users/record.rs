@@ -24,7 +24,7 @@ pub struct Record {
     #[serde(rename = "quotasProtected")]
     pub are_quotas_protected: bool,
     /// `spec.tenants.acceptOpenZnodes` of the search that found no open znode. The search is not
-    /// repeated while tenants stay on, so a znode that is opened later locks nobody out.
+    /// repeated while tenants stay on, so a znode that is opened later locks no tenant out.
     #[serde(rename = "checkedForTenants", skip_serializing_if = "Option::is_none")]
     pub checked_for_tenants: Option<bool>,
 }

@@ -94,7 +94,7 @@ impl Shard {
             if connection.state == ConnectionState::Ready
                 && next_call_ms > connection.session_timeout_ms() / TIMEOUT_DIVISOR
             {
-                // The client needs the rest of its timeout to reconnect, so a proxy must not search.
+                // The client needs the rest of its timeout to reconnect, so no move may follow.
                 state.close(connection);
             }
         }

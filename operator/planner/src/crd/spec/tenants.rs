@@ -21,7 +21,7 @@ use super::network_policy::label_selector;
         .message("namespaceSelector needs matchLabels or matchExpressions; to allow all \
                   namespaces, require that the label kubernetes.io/metadata.name exists")
         .field_path(".namespaceSelector"),
-    // The API server would refuse to list with such a selector, and nobody would be revoked.
+    // The API server would refuse to list with such a selector, and no tenant would be revoked.
     validation = Rule::new("!has(self.namespaceSelector.matchExpressions) || self.namespaceSelector.matchExpressions.all(e, (has(e.values) && e.values.size() > 0) == (e.operator == 'In' || e.operator == 'NotIn'))")
         .message("In and NotIn need values, and the other operators take none; to allow no \
                   namespace, remove tenants")
