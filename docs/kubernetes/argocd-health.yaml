@@ -17,7 +17,9 @@ data:
           return { status = status, message = current[kind].message }
         end
         local suspended = { Stopped = true, Paused = true, RolloutPaused = true, Fenced = true, OtherSite = true }
-        local waits = { ClusterNotFound = true, EnsembleUnavailable = true, Standby = true }
+        local waits = {
+          ClusterNotFound = true, EnsembleUnavailable = true, Standby = true, TenantNotAllowed = true, TenantsNotReady = true,
+        }
         local hasOnlyReady = obj.kind == "ZabUser" or obj.kind == "ZabBackupSchedule"
 
         if current.Ready == nil then

@@ -240,7 +240,11 @@ pub async fn report_missing_ensemble(context: &Context, key: &Key) {
     if !matches!(with_timeout(api.get_opt(&key.1)).await, Ok(None)) {
         return;
     }
-    let message = format!("ZabCluster {} does not exist in this namespace.", key.1);
+    let message = format!(
+        "ZabCluster {} does not exist in this namespace. For one in another namespace, \
+         spec.cluster has the form <namespace>/<name>.",
+        key.1
+    );
     let problem = Problem::new(UserReason::ClusterNotFound, message);
     for user in observe::resources(client, key).await.iter().flatten().flatten() {
         reporter.report(user, None, Some(&problem)).await;

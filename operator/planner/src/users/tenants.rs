@@ -79,7 +79,7 @@ impl Enforced {
 pub fn not_allowed(user: &ZabUser) -> Problem {
     let message = format!(
         "ZabCluster {} does not exist, or does not allow tenants from this namespace. Ask its \
-         owner to check spec.tenants and the condition TenantsAllowed.",
+         owner to check that spec.tenants selects this namespace's labels.",
         user.spec.cluster
     );
     Problem::new(UserReason::TenantNotAllowed, message)
@@ -189,7 +189,8 @@ pub fn open_znode(path: &str, tree: &Tree) -> Verdict {
     let path = &path[..path.floor_char_boundary(300)];
     let message = format!(
         "New tenants are refused, because they could use znodes that are open to world:anyone, \
-         such as {path:?}. Remove world:anyone from the ACLs there{accept}."
+         such as {path:?}. Delete them, let a ZabUser adopt them, or close them with `kubectl zab \
+         acl set`{accept}."
     );
     (TenantsReason::OpenZnodes, message)
 }
