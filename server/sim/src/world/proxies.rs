@@ -107,7 +107,8 @@ impl World {
 
     /// Delays what a server sends to the proxy, and in half of the cases also what it receives.
     fn stall_server_connection(&mut self, client: usize) {
-        let (until, is_both) = (self.after((500 * MS, 1_500 * MS)), self.random.one_in(2));
+        // A relay gives up no sooner than after twice the silence that has started its move.
+        let (until, is_both) = (self.after((500 * MS, 2_500 * MS)), self.random.one_in(2));
         let it = &mut self.clients[client];
         it.from_server_at = it.from_server_at.max(until);
         it.to_server_at = it.to_server_at.max(if is_both { until } else { 0 });
