@@ -200,30 +200,35 @@ fn members(report: &Report, inventory: &Inventory) -> Vec<MemberStatus> {
     report.servers.iter().map(row).collect()
 }
 
-/// Converts findings to conditions. `lastTransitionTime` changes only when a condition's status
-/// does.
+/// Converts findings to conditions.
 pub(crate) fn merge(
     recorded: &[Condition],
     findings: Vec<Finding>,
     generation: i64,
     now: Timestamp,
 ) -> Vec<Condition> {
-    findings
-        .into_iter()
-        .map(|finding| {
-            let (type_, status) = (finding.type_.as_str(), finding.status.as_str());
-            let since = recorded
-                .iter()
-                .find(|old| old.type_ == type_ && old.status == status)
-                .map_or(Time(now), |old| old.last_transition_time.clone());
-            Condition {
-                type_: type_.to_owned(),
-                status: status.to_owned(),
-                reason: finding.reason.to_string(),
-                message: finding.message,
-                last_transition_time: since,
-                observed_generation: Some(generation),
-            }
-        })
-        .collect()
+    let convert = |it: Finding| {
+        let fields = (it.type_.as_str(), it.status.as_str(), it.reason.as_str(), it.message);
+        condition(fields, recorded, Some(generation), now)
+    };
+    findings.into_iter().map(convert).collect()
+}
+
+/// Builds a condition of any resource. `lastTransitionTime` changes only when its status differs
+/// from the `recorded` one.
+pub(crate) fn condition(
+    (type_, status, reason, message): (&str, &str, &str, String),
+    recorded: &[Condition],
+    observed_generation: Option<i64>,
+    now: Timestamp,
+) -> Condition {
+    let unchanged = recorded.iter().find(|old| old.type_ == type_ && old.status == status);
+    Condition {
+        type_: type_.to_owned(),
+        status: status.to_owned(),
+        reason: reason.to_owned(),
+        message,
+        last_transition_time: unchanged.map_or(Time(now), |old| old.last_transition_time.clone()),
+        observed_generation,
+    }
 }

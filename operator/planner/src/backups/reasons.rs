@@ -4,10 +4,11 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::events::{Event, EventType};
 use crate::model::reasons::string_enum;
+use crate::status::condition;
 
 /// The condition of a `ZabCluster` that has `spec.backup`.
 pub const BACKUP_READY: &str = "BackupReady";
@@ -138,15 +139,8 @@ impl Finding {
         now: Timestamp,
     ) -> Condition {
         let status = if is_true { "True" } else { "False" };
-        let unchanged = recorded.iter().find(|old| old.type_ == type_ && old.status == status);
-        Condition {
-            type_: type_.to_owned(),
-            status: status.to_owned(),
-            reason: self.reason.to_string(),
-            message: self.message.clone(),
-            last_transition_time: unchanged.map_or(Time(now), |it| it.last_transition_time.clone()),
-            observed_generation: generation,
-        }
+        let fields = (type_, status, self.reason.as_str(), self.message.clone());
+        condition(fields, recorded, generation, now)
     }
 
     /// Returns the conditions of a backup or a schedule. Without `Stalled`, Flux and Helm would

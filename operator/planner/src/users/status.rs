@@ -11,7 +11,7 @@ use crate::crd::{ZabCluster, ZabUser, ZabUserStatus};
 use crate::events::{Event, EventType};
 use crate::model::connection;
 use crate::model::reasons::ConditionType;
-use crate::status::{deletion_protection, merge};
+use crate::status::{condition, deletion_protection, merge};
 
 /// The condition type that every user has.
 const READY: &str = "Ready";
@@ -63,18 +63,18 @@ pub fn status(
     let Account { username, chroot, .. } = Account::read(user);
     let secret = connection::user_secret(user).name.unwrap_or_default();
     let mut status = recorded(user);
-    let (reason, message) = match problem {
-        Some(problem) => (problem.reason, problem.message.clone()),
+    let (value, reason, message) = match problem {
+        Some(problem) => ("False", problem.reason, problem.message.clone()),
         None => {
             let message =
                 format!("Secret {secret} has the credentials of {username} for {chroot}.");
-            (UserReason::Provisioned, message)
+            ("True", UserReason::Provisioned, message)
         }
     };
     let protection = Vec::from_iter(is_protected.map(deletion_protection::finding));
     let generation = user.metadata.generation.unwrap_or_default();
     let protection = merge(&status.conditions, protection, generation, now);
-    let ready = (READY, problem.is_none(), reason.as_str(), message);
+    let ready = (READY, value, reason.as_str(), message);
     status.conditions = vec![condition(ready, &status.conditions, user.metadata.generation, now)];
     status.conditions.extend(protection);
     if let Some(credentials) = credentials {
@@ -100,26 +100,9 @@ pub fn tenants_allowed(
     now: Timestamp,
 ) -> Condition {
     let recorded = cluster.status.as_ref().map(|it| it.conditions.as_slice()).unwrap_or_default();
-    let allowed = (TENANTS_ALLOWED, reason == TenantsReason::Allowed, reason.as_str(), message);
+    let value = if reason == TenantsReason::Allowed { "True" } else { "False" };
+    let allowed = (TENANTS_ALLOWED, value, reason.as_str(), message);
     condition(allowed, recorded, cluster.metadata.generation, now)
-}
-
-fn condition(
-    (type_, is_true, reason, message): (&str, bool, &str, String),
-    recorded: &[Condition],
-    observed_generation: Option<i64>,
-    now: Timestamp,
-) -> Condition {
-    let status = if is_true { "True" } else { "False" };
-    let unchanged = recorded.iter().find(|old| old.type_ == type_ && old.status == status);
-    Condition {
-        type_: type_.to_owned(),
-        status: status.to_owned(),
-        reason: reason.to_owned(),
-        message,
-        last_transition_time: unchanged.map_or(Time(now), |old| old.last_transition_time.clone()),
-        observed_generation,
-    }
 }
 
 /// Returns the events for a change of a user's status.
