@@ -38,13 +38,9 @@ pub(crate) enum Command {
 }
 
 pub(crate) fn run(command: &Command, invocation: &Invocation<'_>) -> Result<()> {
-    let at = |target: &Target| -> Result<_> {
-        let kubernetes = target.select(&invocation.kubernetes)?;
-        Ok(Invocation { kubernetes, connection: invocation.connection.clone(), ..*invocation })
-    };
     match command {
-        Command::Top { target, command } => command.run(&at(target)?),
+        Command::Top { target, command } => command.run(&invocation.select(target)?),
         Command::History(command) => command.run(invocation),
-        Command::Rebalance { target, command } => command.run(&at(target)?),
+        Command::Rebalance { target, command } => command.run(&invocation.select(target)?),
     }
 }

@@ -39,6 +39,12 @@ impl Invocation<'_> {
         Ok(handle)
     }
 
+    /// Returns this invocation for the ensemble that a command's argument names.
+    pub(crate) fn select(&self, target: &kubernetes::Target) -> Result<Self> {
+        let kubernetes = target.select(&self.kubernetes)?;
+        Ok(Self { kubernetes, connection: self.connection.clone(), ..*self })
+    }
+
     /// Whether the ensemble is found through the API server.
     pub(crate) fn is_on_kubernetes(&self) -> bool {
         self.kubernetes.is_given() || self.is_plugin && !self.connection.has_address()

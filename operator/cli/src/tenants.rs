@@ -32,9 +32,7 @@ struct Row {
 }
 
 pub(crate) fn run(target: &Target, invocation: &Invocation<'_>) -> Result<()> {
-    let (kubernetes, console) = (target.select(&invocation.kubernetes)?, invocation.console);
-    let invocation =
-        Invocation { kubernetes, connection: invocation.connection.clone(), ..*invocation };
+    let (invocation, console) = (invocation.select(target)?, invocation.console);
     let runtime = invocation.runtime()?;
     let (endpoint, settings) = invocation.locate(&runtime)?;
     let rows = runtime.block_on(async {

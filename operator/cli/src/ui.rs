@@ -45,10 +45,7 @@ pub(crate) struct Command {
 
 impl Command {
     pub(crate) fn run(&self, invocation: &Invocation<'_>) -> Result<()> {
-        let (kubernetes, console) =
-            (self.target.select(&invocation.kubernetes)?, invocation.console);
-        let invocation =
-            Invocation { kubernetes, connection: invocation.connection.clone(), ..*invocation };
+        let (invocation, console) = (invocation.select(&self.target)?, invocation.console);
         let runtime = invocation.runtime()?;
         let (endpoint, settings) = invocation.locate(&runtime)?;
         let kubernetes = invocation.is_on_kubernetes().then_some(invocation.kubernetes);
