@@ -183,9 +183,7 @@ impl Pass<'_> {
 
     /// Returns what the record must say for tenants to be admitted, if the spec allows any.
     fn wanted_check(&self) -> Option<bool> {
-        let spec = &self.cluster.spec;
-        let tenants = spec.tenants.as_ref().filter(|_| Enforced::by_spec(spec).acls)?;
-        Some(tenants.accept_open_znodes == Some(true))
+        Some(tenants::effective(&self.cluster.spec)?.accept_open_znodes == Some(true))
     }
 
     /// Returns whether the ensemble takes tenants, and searches its tree if that is still open.
@@ -249,7 +247,7 @@ impl Pass<'_> {
 
     /// Whether a stored tenant stays although no given user explains it.
     fn keeps_unseen_tenants(&self) -> bool {
-        self.unseen.is_some() && self.wanted_check().is_some()
+        self.unseen.is_some() && tenants::effective(&self.cluster.spec).is_some()
     }
 
     /// Returns why the certificate of `user` does not work, if it has one.
@@ -332,11 +330,12 @@ impl Pass<'_> {
         let standby = self.cluster.status.as_ref().and_then(|status| status.standby.as_ref());
         let promoted = standby.and_then(|it| it.promoted_zxid.as_ref()?.strip_prefix("0x"));
         let promoted_zxid = promoted.and_then(|digits| i64::from_str_radix(digits, 16).ok());
+        let allows_tenants = tenants::effective(&self.cluster.spec).is_some();
         let unexplained = znodes.users.iter().filter(|(name, stored)| {
             let Some(owner) = &stored.owner else { return self.is_used };
             if account::is_tenant(name) {
                 // This also holds for the tenants of another site.
-                if self.wanted_check().is_none() {
+                if !allows_tenants {
                     return true;
                 } else if self.unseen.is_some() {
                     return false;

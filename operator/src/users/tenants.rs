@@ -11,7 +11,7 @@ use planner::crd::{ZabCluster, ZabUser};
 use planner::events::EventType;
 use planner::users::reasons::TenantsReason;
 use planner::users::status::{self, TENANTS_ALLOWED, TENANTS_MANAGER};
-use planner::users::tenants::{Enforced, Verdict};
+use planner::users::tenants::{Verdict, effective};
 use serde_json::json;
 use tracing::warn;
 
@@ -91,8 +91,7 @@ pub(super) async fn list(client: &Client, key: &Key) -> Result<Vec<ZabUser>, Str
 }
 
 async fn namespaces(client: &Client, cluster: &ZabCluster) -> Result<BTreeSet<String>, String> {
-    let tenants = cluster.spec.tenants.as_ref().filter(|_| Enforced::by_spec(&cluster.spec).acls);
-    let Some(tenants) = tenants else { return Ok(BTreeSet::new()) };
+    let Some(tenants) = effective(&cluster.spec) else { return Ok(BTreeSet::new()) };
     let selector = Selector::try_from(tenants.namespace_selector.clone())
         .map_err(|error| format!("spec.tenants.namespaceSelector is invalid: {error}"))?;
     let (api, params) = (Api::<Namespace>::all(client.clone()), ListParams::default());

@@ -11,7 +11,7 @@ use super::quota::Amount;
 use super::reasons::{Problem, TenantsReason, UserReason};
 use super::tree::Tree;
 use crate::crd::ZabUser;
-use crate::crd::spec::{Auth, ZabClusterSpec};
+use crate::crd::spec::{Auth, Tenants, ZabClusterSpec};
 use crate::model::revision::Revision;
 
 /// The default of `spec.tenants.maxChroots`.
@@ -72,6 +72,11 @@ impl Enforced {
             quotas: has("enforceQuota", "true"),
         }
     }
+}
+
+/// Returns `spec.tenants`, unless ACLs would not keep the tenants apart.
+pub fn effective(spec: &ZabClusterSpec) -> Option<&Tenants> {
+    spec.tenants.as_ref().filter(|_| Enforced::by_spec(spec).acls)
 }
 
 /// Returns the problem of a tenant whose ensemble is missing or does not allow it. Both cases have
