@@ -13,7 +13,6 @@ use jute::frame;
 use jute::request::{ConnectRequest, RequestHeader, SaslToken, xid};
 use jute::response::{ConnectResponse, ReplyHeader};
 use jute::{Decode, Encode, ErrorCode, OpCode, Reader, Trailing};
-use rustls::crypto::ring::default_provider;
 use sasl::{DigestClient, Login, Service};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -447,7 +446,7 @@ impl Task {
 async fn authenticate(socket: &mut Socket, login: &Login) -> std::result::Result<(), Disconnect> {
     let broken = |why: sasl::Failure| Disconnect::Broken(format!("SASL failed: {why}"));
     let mut random = [0; 16];
-    default_provider().secure_random.fill(&mut random).map_err(|_| {
+    transport::ring_provider().secure_random.fill(&mut random).map_err(|_| {
         Disconnect::Broken("SASL failed: the system provides no random bytes".into())
     })?;
     let mut client = DigestClient::new(Service::CLIENT, login, random);

@@ -142,7 +142,7 @@ async fn receive_after_magic(stream: &mut PeerStream, expected: i32) -> io::Resu
 /// Returns random bytes for a nonce.
 pub(super) fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
-    let filled = tls::rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
+    let filled = tls::ring_provider().secure_random.fill(&mut bytes);
     filled.map_err(|_| io::Error::other("failed to get random bytes from the operating system"))?;
     Ok(bytes)
 }

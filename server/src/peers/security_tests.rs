@@ -256,7 +256,10 @@ fn expired_certificate_is_refused() {
         for (port, until_s) in server.ports.into_iter().flat_map(|it| [(it, -3600), (it, 3600)]) {
             let identity = server.authority.issue_valid("CN=three", &[THREE], -7200, until_s);
             let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).unwrap();
-            let config = ClientConfig::builder().with_root_certificates(roots.clone());
+            let config = ClientConfig::builder_with_provider(tls::ring_provider().into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(roots.clone());
             let chain = vec![identity.certificate_der.clone().into()];
             let config = Arc::new(config.with_client_auth_cert(chain, key).unwrap());
             let session = ClientConnection::new(config, TWO.try_into().unwrap()).unwrap();

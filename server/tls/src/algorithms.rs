@@ -31,9 +31,16 @@ static OTHERS: Algorithms = &[
     &Ecdsa(alg_id::ECDSA_P521, alg_id::ECDSA_SHA256, &SHA256),
 ];
 
+/// Returns the cryptography of ring, which all TLS connections use.
+#[must_use]
+#[expect(deprecated, reason = "ring lacks only the post-quantum key exchanges")]
+pub fn ring_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// The algorithms of ring and of this module.
 pub(crate) static SUPPORTED: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let ring = ring_provider().signature_verification_algorithms;
     WebPkiSupportedAlgorithms {
         all: [ring.all, WITH_SHA512, OTHERS].concat().leak(),
         mapping: [ring.mapping, &[(SignatureScheme::ECDSA_NISTP521_SHA512, WITH_SHA512)]]

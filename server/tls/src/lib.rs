@@ -51,6 +51,7 @@ mod stream;
 
 mod context;
 
+pub use algorithms::ring_provider;
 pub use bundle::client_trusting;
 pub use certificate::{Certificate, peer_certificate};
 pub use context::Context;

@@ -1,9 +1,9 @@
 //! Selects protocol versions and cipher suites by their Java names.
 
-use crate::algorithms::SUPPORTED;
+use crate::algorithms::{SUPPORTED, ring_provider};
 use crate::error::Error;
 use crate::settings::Settings;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -28,7 +28,7 @@ pub(crate) fn enabled(settings: &Settings) -> Result<Enabled, Error> {
             "{prefix}enabledProtocols has no supported protocol. Add TLSv1.3 or TLSv1.2"
         )));
     }
-    let mut provider = ring::default_provider();
+    let mut provider = ring_provider();
     provider.signature_verification_algorithms = *SUPPORTED;
     provider.cipher_suites.retain(|suite| versions.contains(&suite.version()));
     let possible: Vec<_> = provider.cipher_suites.iter().map(java_name).collect();
@@ -46,7 +46,7 @@ pub(crate) fn enabled(settings: &Settings) -> Result<Enabled, Error> {
 
 /// Returns the listed protocols and cipher suites that are not supported.
 pub(crate) fn unsupported(settings: &Settings) -> Vec<&str> {
-    let mut known: Vec<_> = ring::ALL_CIPHER_SUITES.iter().map(java_name).collect();
+    let mut known: Vec<_> = rustls::crypto::ring::ALL_CIPHER_SUITES.iter().map(java_name).collect();
     known.extend(PROTOCOLS.iter().map(|(name, _)| (*name).to_owned()));
     let listed = settings.protocols.iter().chain(&settings.cipher_suites).map(|name| name.trim());
     listed.filter(|name| !known.iter().any(|known| known == name)).collect()

@@ -101,7 +101,7 @@ fn is_plaintext(endpoint: &str) -> Result<bool> {
 /// The public CAs are compiled in, because the container image has no CA bundle.
 fn http_options(ca_file: Option<&Path>) -> Result<(ClientOptions, Connector)> {
     // This fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = tls::ring_provider().install_default();
     let public = webpki_root_certs::TLS_SERVER_ROOT_CERTS;
     let mut roots = Vec::from_iter(public.iter().filter_map(|it| Certificate::from_der(it).ok()));
     let mut tls = None;

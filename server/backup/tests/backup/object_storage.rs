@@ -77,8 +77,10 @@ fn serve_tls(identity: &Identity) -> String {
     let pem = identity.pem();
     let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).map(|it| it.expect("it is PEM"));
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).expect("there is a key");
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = rustls::ServerConfig::builder_with_provider(tls::ring_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_no_client_auth();
     let config = Arc::new(config.with_single_cert(chain.collect(), key).expect("the key is valid"));
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let endpoint = format!("https://{}", listener.local_addr().expect("the port is bound"));

@@ -3,8 +3,8 @@
 use std::fs;
 use std::sync::Arc;
 
+use tls::ring_provider;
 use tls::rustls::ServerConfig;
-use tls::rustls::crypto::ring::default_provider;
 use tls::rustls::crypto::ring::sign::any_supported_type;
 use tls::rustls::pki_types::pem::PemObject as _;
 use tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -21,7 +21,7 @@ fn connect(case: &str, public: Option<&str>) -> Result<(), String> {
     let client = tls::client_trusting(bundle.as_bytes(), public.map(der).as_slice()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(&fs::read(path("curl/server.key")).unwrap()).unwrap();
     let presented = CertifiedKey::new(words.map(der).collect(), any_supported_type(&key).unwrap());
-    let server = ServerConfig::builder_with_provider(default_provider().into())
+    let server = ServerConfig::builder_with_provider(ring_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
