@@ -23,12 +23,12 @@ paths_of() { # STAGE
     simulator) echo "$server_core server/relay server/sim server/testkit" ;;
     histories) echo "operator/planner server/api server/shell" ;;
     chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar e2e/check-install e2e/demo *Dockerfile docs/examples docs/monitoring.md docs/runbooks" ;;
-    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/restore* operator/cli/src/data operator/cli/src/diff* operator/cli/src/ui* docs/reference docs/server/migration.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
+    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/restore* operator/cli/src/data operator/cli/src/diff* operator/cli/src/ui* docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     disks) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/disks*" ;;
     s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;
     azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
     bench) echo "$server_core server/src server/bench $harness" ;;
-    curator) echo "$server_core server/src server/relay server/proxy operator/cli/src/proxy* operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/curator* docs/try-beside-production.md" ;;
+    curator) echo "$server_core server/src server/relay server/proxy operator/cli/src/proxy* operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/curator* docs/moving/trial.md" ;;
     abuse) echo "$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs server/tests/server/start/shards.rs" ;;
     demo) echo "server/src server/relay server/proxy Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
     fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;

@@ -1,5 +1,6 @@
 # Moves a running Apache ZooKeeper ensemble into a ZabCluster, with its sessions. The source is
 # the StatefulSet `zookeeper` in the same namespace, as Bitnami's chart creates it.
+# docs/moving/ensemble-by-hand.md has the steps. `kubectl zab move-in` writes such a manifest for you.
 #
 #   kubectl apply -f move-in.yaml
 #   kubectl wait zab/example --for=condition=Ready --timeout=5m

@@ -1,4 +1,4 @@
-//! Moves an Apache ZooKeeper ensemble to a standby, as `docs/server/migration.md` describes, under
+//! Moves an Apache ZooKeeper ensemble to a standby, as `docs/standbys/hosts.md` describes, under
 //! a client that writes and holds an ephemeral znode.
 
 use std::fmt::Write as _;

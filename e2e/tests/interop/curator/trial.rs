@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/try-beside-production.md` for one host, against Apache ZooKeeper
+//! Runs the commands of `docs/moving/trial.md` for one host, against Apache ZooKeeper
 //! under Curator's traffic.
 
 use std::fs;
@@ -107,7 +107,7 @@ impl Page {
             addresses.push((format!("zk{id}:2888:3888"), format!("{quorum}:{}", election.port())));
         }
         addresses.push(("zk1:2181".to_owned(), source.address(1)));
-        let text = fs::read_to_string(e2e::repository().join("docs/try-beside-production.md"))?;
+        let text = fs::read_to_string(e2e::repository().join("docs/moving/trial.md"))?;
         Ok(Self { text, addresses, directory })
     }
 

@@ -16,7 +16,7 @@ use super::source::{Source, members, name, refusal, text};
 const IDS: std::ops::RangeInclusive<i64> = 1..=233;
 /// The first id of a standby by default, and its least distance from the source's ids.
 const STANDBY_IDS: (i64, i64) = (101, 11);
-const BY_HAND: &str = "Write spec.bootstrap yourself, as docs/kubernetes/moving-in.md describes";
+const BY_HAND: &str = "Write spec.bootstrap yourself, as docs/moving/ensemble-by-hand.md describes";
 
 /// Whether a standby can follow the source. A single voter also has a quorum port, unless it runs
 /// standalone or only listens on loopback.
