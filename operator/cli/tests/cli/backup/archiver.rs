@@ -16,7 +16,7 @@ fn archiver_resumes_after_a_kill_and_stores_its_buffer_on_sigterm() {
     for line in ["zab_backup_backups 1", r#"zab_backup_failures_total{operation="store"} 0"#] {
         assert!(metrics.lines().any(|it| it == line), "{metrics}");
     }
-    let manual = include_str!("../../../../../docs/server/backup-restore.md");
+    let manual = include_str!("../../../../../docs/reference/archiver.md");
     for name in metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
         assert!(manual.contains(&format!("`{name}`")), "the manual lacks {name}");
     }
