@@ -25,7 +25,8 @@ pub enum Rule {
     EmptyDocs,
     /// The repository has no unfinished code and no machine-specific path.
     Leftovers,
-    /// Links and their anchors resolve, and the table of contents lists every page.
+    /// Links and the paths that releases print resolve. The table of contents lists every page,
+    /// and no two pages share a title.
     Links,
     /// The paths, modules and diagram in the architecture documents match the code.
     Map,

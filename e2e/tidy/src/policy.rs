@@ -32,6 +32,8 @@ pub struct Policy {
     pub unchecked_text: &'static [&'static str],
     /// The path prefixes of documents in which every path and module name in backticks must exist.
     pub maps: &'static [&'static str],
+    /// The paths in the manual that releases print, one per line, each with an optional anchor.
+    pub printed_pages: &'static str,
     /// The crates that no release ships, by directory name. The dependency diagram omits them.
     pub unshipped: &'static [&'static str],
     /// The accepted violations.
@@ -83,6 +85,7 @@ impl Policy {
             machine_paths: &["/home/", "/root/", "/work/", "/Users/"],
             unchecked_text: &["e2e/tidy/", "operator/tests/released/"],
             maps: &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/internals/", "e2e/README.md"],
+            printed_pages: include_str!("printed_pages.txt"),
             unshipped: &["bench", "e2e", "fuzz", "sim", "testkit", "tidy", "workload"],
             exceptions: EXCEPTIONS,
         }

@@ -1,6 +1,6 @@
-//! Checks the links between documents, and the manual's table of contents.
+//! Checks the links between documents, and the manual's table of contents and titles.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
@@ -13,6 +13,8 @@ use crate::workspace::{File, Workspace};
 const MANUAL: &str = "docs/";
 /// mdBook builds only the pages that this file lists.
 const SUMMARY: &str = "docs/SUMMARY.md";
+/// mdBook's settings, with the redirects for pages that have moved.
+const BOOK: &str = "book.toml";
 
 /// A link to a file of the repository.
 struct Link {
@@ -35,12 +37,56 @@ pub(super) fn check(workspace: &Workspace, policy: &Policy, findings: &mut BTree
         };
         if file.path.ends_with(".md") {
             check_links(workspace, file, &mut report);
-            let is_page = file.path.starts_with(MANUAL) && file.path != SUMMARY;
-            if is_page && listed.as_ref().is_some_and(|it| !it.contains(&file.path)) {
+            let is_unlisted = listed.as_ref().is_some_and(|it| !it.contains(&file.path));
+            if is_page(file) && is_unlisted && !is_redirected(workspace, file) {
                 report(0, format!("is missing from {SUMMARY}, so mdBook does not build it"));
             }
         } else if !policy.unchecked_text.iter().any(|it| file.path.contains(it)) {
             check_citations(workspace, file, &mut report);
+        }
+    }
+    check_titles(workspace, findings);
+    check_printed_pages(workspace, policy, findings);
+}
+
+fn is_page(file: &File) -> bool {
+    file.path.starts_with(MANUAL) && file.path.ends_with(".md") && file.path != SUMMARY
+}
+
+/// Whether the built manual has a redirect in place of `page`, which then only names its successor.
+fn is_redirected(workspace: &Workspace, page: &File) -> bool {
+    let name = page.path.trim_start_matches(MANUAL).trim_end_matches(".md");
+    let entry = format!("\n\"/{name}.html\" = ");
+    workspace.files.get(BOOK).is_some_and(|book| book.text.contains(&entry))
+}
+
+/// Checks that the title of each page is unique, because search results show only the title.
+fn check_titles(workspace: &Workspace, findings: &mut BTreeSet<Finding>) {
+    let mut paths_by_title = BTreeMap::new();
+    for page in workspace.files.values().filter(|file| is_page(file)) {
+        let title = page.text.lines().next().unwrap_or_default().to_lowercase();
+        if let Some(other) = paths_by_title.insert(title, &page.path) {
+            let message = format!("has the same title as {other}: rename one of them");
+            findings.insert(Finding {
+                file: page.path.clone(),
+                line: 1,
+                rule: Rule::Links,
+                message,
+            });
+        }
+    }
+}
+
+/// Checks the paths that released programs print, which no later change can correct.
+fn check_printed_pages(workspace: &Workspace, policy: &Policy, findings: &mut BTreeSet<Finding>) {
+    for printed in policy.printed_pages.lines().filter(|line| !line.starts_with('#')) {
+        let (path, anchor) = printed.split_once('#').unwrap_or((printed, ""));
+        let has_anchor = |page: &File| anchor.is_empty() || anchors(page).contains(anchor);
+        if !workspace.files.get(path).is_some_and(has_anchor) {
+            let message = format!(
+                "a release prints {printed}, which does not exist: keep it, with a link to its text"
+            );
+            findings.insert(Finding { file: path.to_owned(), line: 0, rule: Rule::Links, message });
         }
     }
 }

@@ -59,6 +59,7 @@ const POLICY: Policy = Policy {
     machine_paths: &["/home/"],
     unchecked_text: &[],
     maps: &["ARCHITECTURE.md"],
+    printed_pages: "",
     unshipped: &[],
     exceptions: &[],
 };
@@ -487,6 +488,34 @@ fn manual_links_anchors_and_citations_are_checked() {
             "docs/two.md: links: is missing from docs/SUMMARY.md, so mdBook does not build it",
             "shell/src/main.rs:6: links: cites docs/gone.md, which does not exist",
         ],
+    );
+}
+
+#[test]
+fn manual_pages_need_different_titles() {
+    expect(
+        &[("docs/a/tls.md", "", "# TLS\n"), ("docs/b/tls.md", "", "# TLS\n")],
+        &["docs/b/tls.md:1: links: has the same title as docs/a/tls.md: rename one of them"],
+    );
+}
+
+#[test]
+fn printed_pages_stay_in_the_repository_and_in_the_book() {
+    let printed_pages =
+        "# A comment\ndocs/gone.md\ndocs/new.md#kept\ndocs/new.md#lost\ndocs/old.md";
+    let edits = [
+        ("book.toml", "", "[output.html.redirect]\n\"/old.html\" = \"new.html\"\n"),
+        ("docs/SUMMARY.md", "", "- [New](new.md)\n"),
+        ("docs/new.md", "", "# New\n\n## Kept\n"),
+        ("docs/old.md", "", "# Old\n\nSee [New](new.md).\n"),
+    ];
+    let fix = "which does not exist: keep it, with a link to its text";
+    assert_eq!(
+        findings(&Policy { printed_pages, ..POLICY }, &edits),
+        [
+            format!("docs/gone.md: links: a release prints docs/gone.md, {fix}"),
+            format!("docs/new.md: links: a release prints docs/new.md#lost, {fix}"),
+        ]
     );
 }
 
