@@ -128,9 +128,9 @@ impl Plan {
     /// Truncates this plan, made from a second observation, at the first irreversible step that
     /// `first` does not have.
     pub fn confirmed_by(mut self, first: &Self) -> Self {
-        let is_new = |step: &Step| {
-            step.is_irreversible() && !first.steps.iter().any(|it| it.is_same_action(step))
-        };
+        let is_confirmed =
+            |step: &Step| first.steps.iter().any(|earlier| earlier.is_same_action(step));
+        let is_new = |step: &Step| step.is_irreversible() && !is_confirmed(step);
         if let Some(end) = self.steps.iter().position(is_new) {
             self.steps.truncate(end);
             self.requeue_after = REQUEUE_MIN;
@@ -152,16 +152,18 @@ pub fn plan(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Cl
 
 /// Returns the plan before its final check.
 fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock) -> Plan {
-    let (mut builder, now) = (PlanBuilder::default(), clock.now);
+    let mut builder = PlanBuilder::default();
+    let now = clock.now;
     let mut desired = with_zones_and_problems(desired, inventory, now);
     let Some(state) = plan_bootstrap(&desired, inventory, &mut builder) else {
         let (_, memory) = memory.observe(&desired, &[], None, clock.uptime);
         return plan_without_ensemble(&desired, inventory, builder, memory, clock);
     };
     fit_to_ensemble(&mut desired, &state, inventory, &mut builder);
-    let (Observed { mut servers, observers, sites, view, past }, mut memory) =
-        observe(&desired, &state, inventory, memory, clock);
-    let (ensemble, all) = (&state.ensemble, [&servers[..], &observers].concat());
+    let (observed, mut memory) = observe(&desired, &state, inventory, memory, clock);
+    let Observed { mut servers, observers, sites, view, past } = observed;
+    let ensemble = &state.ensemble;
+    let all = [&servers[..], &observers].concat();
     let membership = membership::of_site(&desired, ensemble, view.voters(&servers), &sites.voters);
     report_problems(&desired, &membership, &mut builder);
 
@@ -169,7 +171,7 @@ fn draft(desired: &Desired, inventory: &Inventory, memory: &Memory, clock: Clock
     bootstrap::complete(&desired, &state, view.leader_view(), &last_good, inventory, &mut builder);
     let desired = &last_good.with_defaults(desired, inventory);
     let inventory = &*revisions::with_asked(inventory, desired);
-    let tls = TlsState::assess(desired, inventory, (&servers, &all, &sites), &mut last_good, now);
+    let tls = TlsState::assess(desired, inventory, &servers, &all, &sites, &mut last_good, now);
     let target = last_good.target_revision(desired, ensemble, inventory, &servers, tls.stage);
     let Some(target) = &target else {
         return plan_without_ensemble(desired, inventory, builder, memory, clock);
@@ -271,13 +273,15 @@ fn observe(
     clock: Clock,
 ) -> (Observed, Memory) {
     let ensemble = &state.ensemble;
-    let alone = |(servers, leader)| (servers, OtherSites::default(), leader);
-    let (servers, mut sites, leader) = match state.standby.as_ref() {
-        Some(it) if it.belongs_to_source() => {
-            alone(quorum_view::standby_servers(ensemble, inventory))
-        }
-        _ if are_used(desired, inventory) => other_sites::observe(desired, ensemble, inventory),
-        _ => alone(quorum_view::servers(ensemble, inventory)),
+    let is_standby = state.standby.as_ref().is_some_and(|standby| standby.belongs_to_source());
+    let (servers, mut sites, leader) = if is_standby {
+        let (servers, leader) = quorum_view::standby_servers(ensemble, inventory);
+        (servers, OtherSites::default(), leader)
+    } else if are_used(desired, inventory) {
+        other_sites::observe(desired, ensemble, inventory)
+    } else {
+        let (servers, leader) = quorum_view::servers(ensemble, inventory);
+        (servers, OtherSites::default(), leader)
     };
     let observers = quorum_view::observers(inventory, leader.as_ref());
     let all = [&servers[..], &sites.voters, &observers].concat();
@@ -326,7 +330,9 @@ fn decide(
 
 /// Reports unknown voters and an invalid spec.
 fn report_problems(desired: &Desired, membership: &Membership, builder: &mut PlanBuilder) {
-    membership.problem().into_iter().for_each(|(reason, message)| builder.wait(reason, message));
+    if let Some((reason, message)) = membership.problem() {
+        builder.wait(reason, message);
+    }
     builder.wait_if_some(Reason::InvalidSpec, desired.problem.as_ref().map(SpecError::message));
 }
 
@@ -386,7 +392,8 @@ fn change_servers(
     builder: &mut PlanBuilder,
 ) {
     // A restart is collected separately, because it must follow the write of the members ConfigMap.
-    let (mut own, mut restart) = (PlanBuilder::default(), PlanBuilder::default());
+    let mut own = PlanBuilder::default();
+    let mut restart = PlanBuilder::default();
     let mut updates = persisted_state::StateUpdates {
         members: scaling::MemberUpdates::default(),
         addresses: addresses::plan(context, rollout, &mut own),
@@ -395,10 +402,11 @@ fn change_servers(
         directives: directives::plan(context, rollout, &mut own),
         standby: standby::plan(context, &mut own),
     };
-    let refreshes = updates.standby.as_ref().map(|next| &next.standby).or(context.standby);
-    let mut refreshes = refreshes.map(|standby| promotion::refresh_volumes(context, standby));
+    let next_standby = updates.standby.as_ref().map(|next| &next.standby).or(context.standby);
+    let mut refreshes = next_standby.map(|standby| promotion::refresh_volumes(context, standby));
     // Clients are waiting, and every server must report its history.
     let is_detaching = context.standby.is_some_and(|it| it.directive == Directive::Detach);
+    // Prepared: a server that starts now finds current objects, directives and certificates.
     let is_prepared = provisioned == Provisioned::Yes
         && updates.standby.is_none()
         && updates.addresses.is_empty()
@@ -409,6 +417,7 @@ fn change_servers(
     let may_scale = context.desired.problem.is_none() && !restart_comes_first(context, rollout);
     for change in Change::ALL {
         let has_work = !own.steps.is_empty() || !restart.steps.is_empty();
+        // Idle: the ensemble is prepared, and no earlier change has work in this reconcile.
         let is_idle = is_prepared && !has_work && updates.members.is_empty();
         match change {
             Change::MemberTable => {
@@ -443,8 +452,10 @@ fn plan_restart(
     rollout: &RolloutState,
     builder: &mut PlanBuilder,
 ) {
+    if !builder.steps.is_empty() {
+        return;
+    }
     match change {
-        _ if !builder.steps.is_empty() => {}
         Change::Rollout => restarting::plan(context, rollout, builder),
         Change::Password => password::restart(context, rollout, builder),
         Change::RolloutRestart => restart_requests::plan(context, rollout, builder),
@@ -460,7 +471,9 @@ fn restart_comes_first(context: &PlanContext<'_>, rollout: &RolloutState) -> boo
         return false;
     }
     let mut trial = PlanBuilder::default();
-    Change::ALL.iter().for_each(|change| plan_restart(*change, context, rollout, &mut trial));
+    for change in Change::ALL {
+        plan_restart(*change, context, rollout, &mut trial);
+    }
     let is_restarted = |id: ServerId| {
         rollout.updated.contains(&id)
             || timing::restarting(context).is_some_and(|server| server.member.id == id)
@@ -486,8 +499,10 @@ fn requeue_delay(context: &PlanContext<'_>, builder: &PlanBuilder) -> Duration {
         && builder.steps.is_empty()
         && matches!(view, QuorumView::Healthy(_))
         && servers.iter().all(Server::is_up);
+    if is_healthy {
+        return REQUEUE_IDLE;
+    }
     match builder.requeue_after {
-        _ if is_healthy => REQUEUE_IDLE,
         Some(due) => due.clamp(REQUEUE_MIN, REQUEUE_ACTIVE),
         None => REQUEUE_ACTIVE,
     }
@@ -504,8 +519,9 @@ fn plan_without_ensemble(
 ) -> Plan {
     // A site needs its certificate to ask the other sites whether an ensemble exists.
     if desired.sites.are_set() && desired.problem.is_none() && inventory.bootstrap == Ok(None) {
-        let none = (&[][..], &[][..], &OtherSites::default());
-        let tls = TlsState::assess(desired, inventory, none, &mut LastGood::default(), clock.now);
+        let sites = OtherSites::default();
+        let mut last_good = LastGood::default();
+        let tls = TlsState::assess(desired, inventory, &[], &[], &sites, &mut last_good, clock.now);
         tls.plan_writes(desired, &mut builder);
         let password = password::missing_message(desired, inventory);
         let password = password.map(|message| Wait::new(Reason::SecretMissing, message));

@@ -62,8 +62,9 @@ fn source_zones(
     if affinities.is_empty() {
         return BTreeSet::new();
     }
-    let nodes =
-        all.iter().filter(|(name, node)| affinities.iter().all(|it| node.matches(name, it)));
+    let nodes = all
+        .iter()
+        .filter(|(name, node)| affinities.iter().all(|affinity| node.matches(name, affinity)));
     nodes.filter_map(|(_, node)| node.label(key).map(str::to_owned)).collect()
 }
 
@@ -95,7 +96,9 @@ pub fn resolved(desired: &Desired, inventory: &Inventory) -> Desired {
     // of the nodes take only new voters.
     let members = inventory.members().map_or(0, |stored| stored.table.members.len());
     let voters: usize = desired.counts.iter().map(|zone| zone.voters).sum();
-    found.extend(of_nodes.into_iter().filter(|_| members == zones.len() && members < voters));
+    if members == zones.len() && members < voters {
+        found.extend(of_nodes);
+    }
     for (name, value) in found {
         // Two names may stand for one zone.
         let is_used = zones.iter().any(|it| *it == name || known.get(it) == Some(&value));
@@ -108,9 +111,11 @@ pub fn resolved(desired: &Desired, inventory: &Inventory) -> Desired {
     }
     known.retain(|name, _| zones.contains(name));
     // A zone with an unknown label gets no StatefulSet, but the others may be a majority.
-    match used.is_empty() || used.iter().flatten().any(|name| known.contains_key(name)) {
-        true => desired.with_zones(&zones, known),
-        false => desired.with_problem(SpecError::Zones(no_node_message(&zones[0]))),
+    let has_known_zone = used.iter().flatten().any(|name| known.contains_key(name));
+    if used.is_empty() || has_known_zone {
+        desired.with_zones(&zones, known)
+    } else {
+        desired.with_problem(SpecError::Zones(no_node_message(&zones[0])))
     }
 }
 
@@ -122,7 +127,8 @@ fn known_zones(
 ) -> BTreeMap<String, String> {
     let good = recorded_last_good(desired, inventory).and_then(|name| inventory.revision(&name));
     // Release 0.5.0 took fault domains for zones. Later sources overrule earlier ones.
-    let domains = used.iter().filter(|it| is_fault_domain(it)).map(|it| (it.clone(), it.clone()));
+    let domains =
+        used.iter().filter(|zone| is_fault_domain(zone)).map(|zone| (zone.clone(), zone.clone()));
     let mut known = BTreeMap::from_iter(domains);
     known.extend(with_names(&inventory.nodes.usable_zones));
     known.extend(zones_of_claims(desired, inventory));
@@ -174,9 +180,9 @@ fn zones_in_use(desired: &Desired, inventory: &Inventory) -> BTreeSet<ZoneName> 
     if let Some(members) = table.or(initial) {
         return members.iter().map(|member| member.zone.clone()).collect();
     }
-    let claims = inventory.group.volumes.iter().flatten().filter(|(_, it)| {
-        let is_restored = it.annotations.contains_key(names::RESTORE_PENDING_ANNOTATION);
-        (it.may_have_data || is_restored) && it.left.is_none() && !it.terminating
+    let claims = inventory.group.volumes.iter().flatten().filter(|(_, claim)| {
+        let is_restored = claim.annotations.contains_key(names::RESTORE_PENDING_ANNOTATION);
+        (claim.may_have_data || is_restored) && claim.left.is_none() && !claim.terminating
     });
     let of_claims = claims.filter_map(|(name, _)| names::zone(&desired.name, names::pod(name)?));
     let recorded = inventory.recorded.members.iter().filter(|_| inventory.recorded.bootstrapped);
@@ -190,10 +196,13 @@ pub fn with_names(values: &[String]) -> Vec<(String, String)> {
         let text = value.to_ascii_lowercase().replace(['.', '_'], "-");
         let starts = [0].into_iter().chain(text.match_indices('-').map(|(at, _)| at + 1));
         let mut endings = starts.filter_map(|at| text.get(at..));
-        endings.find(|it| it.len() <= NAME_CHARS_MAX && !it.starts_with('-')).map(str::to_owned)
+        endings
+            .find(|ending| ending.len() <= NAME_CHARS_MAX && !ending.starts_with('-'))
+            .map(str::to_owned)
     };
-    let is_unique =
-        |name: &String| values.iter().filter(|it| short(it).as_ref() == Some(name)).count() == 1;
+    let is_unique = |name: &String| {
+        values.iter().filter(|other| short(other).as_ref() == Some(name)).count() == 1
+    };
     let name = |value: &String| short(value).filter(is_unique).unwrap_or(names::hash8(value));
     values.iter().map(|value| (name(value), value.clone())).collect()
 }

@@ -104,8 +104,8 @@ pub fn plan(
         builder.wait(Reason::InvalidSpec, message);
         return None;
     }
-    if let Some(bootstrap) =
-        bootstrap.as_ref().filter(|it| must_restart_bootstrap(desired, it, inventory))
+    if let Some(bootstrap) = bootstrap
+        && must_restart_bootstrap(desired, bootstrap, inventory)
     {
         restart_bootstrap(desired, bootstrap, inventory, builder);
         return None;
@@ -232,7 +232,7 @@ fn must_restart_bootstrap(
     let Ok(volumes) = &inventory.group.volumes else { return false };
     let table = inventory.members().map(|stored| &stored.table);
     let is_waiting = table.is_some_and(|table| site::is_waiting(table, inventory));
-    if desired.problem.is_some() || inventory.has_formed() && !is_waiting {
+    if desired.problem.is_some() || (inventory.has_formed() && !is_waiting) {
         return false;
     }
     let (servers, _) = quorum_view::servers(&bootstrap.ensemble, inventory);
@@ -367,11 +367,11 @@ fn create_bootstrap_config_map(
     let annotated =
         volumes.iter().filter(|(_, volume)| volume.belongs_to_member() && !volume.terminating);
     let annotated: BTreeMap<&String, &Volume> = annotated.collect();
-    let has_served = inventory
-        .members()
-        .is_some_and(|it| it.table.ensemble_id == desired.uid && it.table.last_good.is_some());
+    let has_served = inventory.members().is_some_and(|stored| {
+        stored.table.ensemble_id == desired.uid && stored.table.last_good.is_some()
+    });
     let is_new = !recorded.bootstrapped && annotated.is_empty() && !has_served;
-    if let Some(message) = terminating_leftovers_message(volumes, inventory).filter(|_| is_new) {
+    if is_new && let Some(message) = terminating_leftovers_message(volumes, inventory) {
         // This ensemble's own pods may block the deletion of a PVC. They are deleted only if none
         // of them is running.
         let runs = |pod: &Pod| pod.process == ContainerState::Running;
@@ -399,8 +399,10 @@ fn create_bootstrap_config_map(
         builder.wait(Reason::OtherEnsembleVolumes, foreign_volumes_message(&id, &others));
         return None;
     }
-    let log_mismatch = existing_volumes::log_volume_mismatch(desired, volumes);
-    if let Some(message) = log_mismatch.filter(|_| formed && sets.is_empty()) {
+    if formed
+        && sets.is_empty()
+        && let Some(message) = existing_volumes::log_volume_mismatch(desired, volumes)
+    {
         builder.wait(Reason::StorageElsewhere, message);
         return None;
     }
@@ -408,7 +410,7 @@ fn create_bootstrap_config_map(
     let ensemble = initial_members(desired, inventory, &id, has_data, source.as_ref());
     let ensemble = ensemble.map_err(|detail| report_unknown_members(&detail, builder)).ok()?;
     let unannotated = existing_volumes::unannotated_volumes_message(desired, volumes, &ensemble);
-    if let Some(message) = unannotated.filter(|_| !formed) {
+    if !formed && let Some(message) = unannotated {
         let (servers, _) = quorum_view::servers(&ensemble, inventory);
         if servers.iter().any(Server::may_have_formed) {
             let message = "Reconciliation is blocked: servers may be running on PVCs without an \
@@ -450,7 +452,7 @@ fn foreign_volumes<'a>(
 ) -> Vec<&'a str> {
     let slots = pod_slots(&desired.name, &desired.counts);
     let is_used = |(name, volume): &(&String, &Volume)| {
-        let is_slot = || slots.iter().any(|it| names::pod(name) == Some(&it.pod));
+        let is_slot = || slots.iter().any(|slot| names::pod(name) == Some(&slot.pod));
         volume.belongs_to_member() || (!formed && is_slot())
     };
     let is_other = |(_, volume): &(&String, &Volume)| {
@@ -477,14 +479,15 @@ fn initial_members(
     if let Ok(Some(StoredMemberTable { table, .. })) = &inventory.table
         && table.ensemble_id == id
     {
-        let (id, placement) = (id.to_owned(), placement.clone());
-        return Ok(Ensemble { id, placement, members: table.members.clone() });
+        let members = table.members.clone();
+        return Ok(Ensemble { id: id.to_owned(), placement: placement.clone(), members });
     }
     let mut taken = rebuild_members::ids(inventory);
     // Observer ids are taken too.
     let observers = inventory.pools.observers.volumes.iter().flatten();
-    taken
-        .extend(observers.filter_map(|(claim, it)| Some((claim.clone(), ServerId(it.member_id?)))));
+    for (claim, volume) in observers {
+        taken.extend(volume.member_id.map(|id| (claim.clone(), ServerId(id))));
+    }
     for slot in pod_slots(&desired.name, &desired.counts) {
         let mut ids = source.into_iter().flat_map(SourceEnsemble::standby_ids);
         if let Some(free) = ids.find(|id| !taken.values().any(|taken| taken == id)) {
@@ -520,7 +523,8 @@ pub fn complete(
         || inventory.recorded.bootstrapped
         || pods.any(|(name, pod)| is_ready(pod) && ensemble.member_in(name).is_some());
     if !state.formed && !has_formed {
-        let (sites, servers) = (&desired.sites, counted(ensemble.members.len(), "server"));
+        let sites = &desired.sites;
+        let servers = counted(ensemble.members.len(), "server");
         if sites.are_set() && sites.own != sites.primary {
             return builder.wait(Reason::WaitingForSite, site::waiting_message(desired, inventory));
         }

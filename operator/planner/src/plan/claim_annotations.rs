@@ -60,7 +60,8 @@ pub fn has_new_claims(inventory: &Inventory, pod: &str) -> bool {
 
 /// Whether `pod` has PVCs, and all of them existed at `at_ms`.
 pub fn has_claims_since(inventory: &Inventory, pod: &str, at_ms: i64) -> bool {
-    let existed = |volume: &Volume| volume.created.is_some_and(|it| it.as_millisecond() < at_ms);
+    let existed =
+        |volume: &Volume| volume.created.is_some_and(|created| created.as_millisecond() < at_ms);
     inventory.group.volume_of(pod).is_some() && claims_of(inventory, pod).all(existed)
 }
 
@@ -69,9 +70,10 @@ pub fn has_claims_since(inventory: &Inventory, pod: &str, at_ms: i64) -> bool {
 pub fn has_original_claims(inventory: &Inventory, member: &Member) -> bool {
     let claims = || originality(inventory, &member.pod);
     let data = inventory.group.volume_of(&member.pod);
-    match claims().any(|it| it.is_some()) {
-        true => claims().all(|it| it == Some(true)),
-        false => data.is_some_and(|it| member.volume_uid.as_ref() == Some(&it.uid)),
+    if claims().any(|it| it.is_some()) {
+        claims().all(|it| it == Some(true))
+    } else {
+        data.is_some_and(|it| member.volume_uid.as_ref() == Some(&it.uid))
     }
 }
 
@@ -83,8 +85,8 @@ fn is_original(volume: &Volume) -> Option<bool> {
 /// about an earlier pod.
 fn is_synced(member: &Member, annotations: EnsembleAnnotations<'_>, inventory: &Inventory) -> bool {
     let report = inventory.group.reports.get(&member.pod).and_then(|it| it.as_ref().ok());
-    annotations.synced.is_some_and(|it| it.contains(&member.id))
-        && report.is_some_and(|it| it.serving)
+    annotations.synced.is_some_and(|synced| synced.contains(&member.id))
+        && report.is_some_and(|report| report.serving)
 }
 
 /// Returns the last good revision that each member PVC is annotated with.
@@ -97,16 +99,28 @@ pub fn good_revisions<'a>(
     // objects.
     let mut sets =
         inventory.group.objects.iter().flatten().filter(|(key, _)| key.kind == Kind::StatefulSet);
-    let is_inherited = inventory.bootstrap.iter().flatten().any(|it| it.version.is_orphan)
+    let mut records = inventory.bootstrap.iter().flatten();
+    let is_inherited = records.any(|bootstrap| bootstrap.version.is_orphan)
         || sets.any(|(_, set)| objects::version(set).is_orphan)
         || inventory.group.pods.iter().flatten().any(|(_, pod)| pod.is_orphan && !pod.terminating);
     let annotations = volumes.filter_map(|(_, volume)| last_good(volume));
-    annotations.filter(move |(uid, _)| is_inherited || *uid == desired.uid).map(|(_, name)| name)
+    let valid = annotations.filter(move |good| is_inherited || good.cluster_uid == desired.uid);
+    valid.map(|good| good.revision)
 }
 
-/// Parses the last-good annotation into the ZabCluster UID and the revision name.
-fn last_good(volume: &Volume) -> Option<(&str, &str)> {
-    volume.annotations.get(names::LAST_GOOD_ANNOTATION)?.split_once('/')
+/// The content of the last-good annotation.
+#[derive(PartialEq)]
+struct LastGoodAnnotation<'a> {
+    /// The UID of the ZabCluster that the revision was good for.
+    cluster_uid: &'a str,
+    /// The name of the revision.
+    revision: &'a str,
+}
+
+fn last_good(volume: &Volume) -> Option<LastGoodAnnotation<'_>> {
+    let (cluster_uid, revision) =
+        volume.annotations.get(names::LAST_GOOD_ANNOTATION)?.split_once('/')?;
+    Some(LastGoodAnnotation { cluster_uid, revision })
 }
 
 /// Returns a patch for each member PVC whose ids or `annotations` are missing or outdated.
@@ -120,7 +134,8 @@ pub fn annotate<'a>(
         .voting
         .map(|it| serde_json::to_string(it).expect("a configuration always serializes"));
     let last_good = annotations.last_good.map(|name| format!("{}/{name}", desired.uid));
-    outdated_claims(desired, ensemble, annotations, inventory).map(move |(name, volume, member)| {
+    let outdated = outdated_claims(desired, ensemble, annotations, inventory);
+    outdated.map(move |MemberClaim { name, volume, member }| {
         let mut patch = json!({ "metadata": {
             "uid": volume.uid,
             "resourceVersion": volume.resource_version,
@@ -168,27 +183,41 @@ fn source_json(annotations: EnsembleAnnotations<'_>) -> Option<String> {
     annotations.source.map(|it| serde_json::to_string(it).expect("a source serializes to JSON"))
 }
 
+/// A PVC, and the member whose pod mounts it.
+struct MemberClaim<'a> {
+    name: &'a String,
+    volume: &'a Volume,
+    member: &'a Member,
+}
+
 fn outdated_claims<'a>(
     desired: &'a Desired,
     ensemble: &'a Ensemble,
     annotations: EnsembleAnnotations<'a>,
     inventory: &'a Inventory,
-) -> impl Iterator<Item = (&'a String, &'a Volume, &'a Member)> {
+) -> impl Iterator<Item = MemberClaim<'a>> {
     inventory.group.volumes.iter().flatten().filter_map(move |(name, volume)| {
         // No server uses a PVC that the spec does not request.
         let pod = names::pod(name).filter(|_| requested_claim(desired, name).is_some())?;
         let member = ensemble.member_in(pod)?;
-        let is_current = volume.ensemble_id.as_ref() == Some(&ensemble.id)
+        let has_ids = volume.ensemble_id.as_ref() == Some(&ensemble.id)
             && volume.member_id == Some(member.id.0)
-            && volume.left.is_none()
-            && (is_original(volume) == Some(true) || !is_synced(member, annotations, inventory))
-            && source_json(annotations)
-                .is_none_or(|it| volume.annotations.get(names::SOURCE_ANNOTATION) == Some(&it))
-            && topology(desired, member, volume)
-                .is_none_or(|it| volume.annotations.get(names::TOPOLOGY_ANNOTATION) == Some(&it))
-            && last_good(volume) == annotations.last_good.map(|name| (desired.uid.as_str(), name))
-            && volume.voters.as_ref().map(|it| &it.voters)
-                == annotations.voting.map(|it| &it.voters);
-        (!is_current).then_some((name, volume, member))
+            && volume.left.is_none();
+        let has_own_uid_if_synced =
+            is_original(volume) == Some(true) || !is_synced(member, annotations, inventory);
+        let has_if_wanted = |key: &str, wanted: Option<String>| {
+            wanted.is_none_or(|value| volume.annotations.get(key) == Some(&value))
+        };
+        let wanted_last_good = annotations
+            .last_good
+            .map(|revision| LastGoodAnnotation { cluster_uid: &desired.uid, revision });
+        let wanted_voters = annotations.voting.map(|voting| &voting.voters);
+        let is_current = has_ids
+            && has_own_uid_if_synced
+            && has_if_wanted(names::SOURCE_ANNOTATION, source_json(annotations))
+            && has_if_wanted(names::TOPOLOGY_ANNOTATION, topology(desired, member, volume))
+            && last_good(volume) == wanted_last_good
+            && volume.voters.as_ref().map(|voting| &voting.voters) == wanted_voters;
+        (!is_current).then_some(MemberClaim { name, volume, member })
     })
 }

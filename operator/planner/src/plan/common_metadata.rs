@@ -16,11 +16,13 @@ const ADDED_ANNOTATION: &str = "zab.dev/common-metadata";
 
 /// Returns the patches of the ConfigMaps, and of the Secrets with certificates.
 pub fn plan(desired: &Desired, inventory: &Inventory) -> Vec<Step> {
+    if desired.mode == Mode::Paused || desired.metadata.is_empty() {
+        return Vec::new();
+    }
     let certificates = inventory.certificates.iter().flatten();
     let secrets = certificates.flat_map(|it| [&it.mounted, &it.source]).flatten();
     let secrets = secrets.map(|it| (Kind::Secret, &it.object));
     let all = inventory.config_maps.iter().map(|it| (Kind::ConfigMap, it)).chain(secrets);
-    let all = all.filter(|_| desired.mode != Mode::Paused && !desired.metadata.is_empty());
     all.filter_map(|(kind, live)| patch(desired, kind, live)).collect()
 }
 
@@ -28,7 +30,8 @@ fn patch(desired: &Desired, kind: Kind, live: &Value) -> Option<Step> {
     objects::controller(live).filter(|owner| owner["uid"] == desired.uid)?;
     let mut patch = json!({ "metadata": { "labels": names::labels(&desired.name) } });
     desired.metadata.add_to(&mut patch);
-    let (hash, metadata) = (names::hash8(&patch), &live["metadata"]);
+    let hash = names::hash8(&patch);
+    let metadata = &live["metadata"];
     if drift::covers(live, &patch) || metadata["annotations"][ADDED_ANNOTATION] == hash {
         return None;
     }

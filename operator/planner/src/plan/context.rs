@@ -83,7 +83,7 @@ impl<'a> PlanContext<'a> {
     pub fn deleted_volume_warning(&self, server: &Server) -> Option<String> {
         let volumes = self.inventory.group.volumes.as_ref().ok()?;
         let pod = server.live_pod().map(|_| &server.member.pod)?;
-        let is_deleted = |name: &String| volumes.get(name).is_some_and(|it| it.terminating);
+        let is_deleted = |name: &String| volumes.get(name).is_some_and(|volume| volume.terminating);
         let claim = self.desired.storage.claims(pod).map(|(name, _)| name).find(is_deleted)?;
         Some(format!(
             "PVC {claim} is being deleted, so the data of {pod} is lost when that pod is deleted. \
@@ -114,7 +114,10 @@ impl<'a> PlanContext<'a> {
     /// Returns the revision called `name`, if its content is known.
     pub fn revision(&self, name: &str) -> Option<Revision> {
         let mut known = [Some(self.target), self.last_good.revision.as_ref()].into_iter().flatten();
-        known.find(|it| it.name() == name).cloned().or_else(|| self.inventory.revision(name))
+        known
+            .find(|revision| revision.name() == name)
+            .cloned()
+            .or_else(|| self.inventory.revision(name))
     }
 
     /// Returns the recorded rollout status if it is for the current server settings. Zone placement
@@ -152,7 +155,8 @@ impl<'a> PlanContext<'a> {
         let Self { desired, view, ages, .. } = *self;
         let recorded = self.inventory.recorded.rollout.as_ref().map(|it| &*it.skip_window_nonce);
         let is_skipped = window::is_skipped(&desired.rollout.skip_window_nonce, recorded);
-        let (closed, revision) = (self.closed.filter(|_| !is_skipped), Some(self.target));
+        let closed = self.closed.filter(|_| !is_skipped);
+        let revision = Some(self.target);
         Restrictions { desired, view, ages, is_fenced: self.fenced().is_some(), closed, revision }
     }
 

@@ -48,16 +48,19 @@ string_enum! {
 /// Drops each step that breaks the rule and has no exception, and returns a wait that reports the
 /// first. The irreversible steps after it are dropped too, because they may depend on it.
 pub fn enforce(report: &Report, inventory: &Inventory, steps: &mut Vec<Step>) -> Option<Wait> {
-    let (mut leaving, mut bug) = (Vec::new(), None);
-    steps.retain(|step| {
-        let Err(shortfall) = check(report, inventory, step, &mut leaving) else {
-            return bug.is_none() || !step.is_irreversible();
-        };
-        bug.get_or_insert(format!(
-            "The operator planned the step \"{step}\", and dropped it because {shortfall}. This is \
-             a bug in the operator. Please report it with this message and the ZabCluster's status."
-        ));
-        false
+    let mut leaving = Vec::new();
+    // The message about the first step that was dropped.
+    let mut bug = None;
+    steps.retain(|step| match check(report, inventory, step, &mut leaving) {
+        Ok(()) => bug.is_none() || !step.is_irreversible(),
+        Err(shortfall) => {
+            bug.get_or_insert(format!(
+                "The operator planned the step \"{step}\", and dropped it because {shortfall}. \
+                 This is a bug in the operator. Please report it with this message and the \
+                 ZabCluster's status."
+            ));
+            false
+        }
     });
     bug.map(|message| Wait::new(Reason::UnsafeStep, message))
 }
@@ -98,8 +101,11 @@ pub fn stop_exception(report: &Report, inventory: &Inventory, pod: &str) -> Opti
     if report.ensemble.is_none() {
         return (!report.formed).then_some(Exception::NotBootstrapped);
     }
-    let voter = server_in(report, pod).filter(|it| it.has_vote && !it.is_known_down());
-    let Some(id) = voter.map(|it| it.member.id) else { return Some(Exception::NotVoting) };
+    let may_vote = |server: &&Server| server.has_vote && !server.is_known_down();
+    let Some(voter) = server_in(report, pod).filter(may_vote) else {
+        return Some(Exception::NotVoting);
+    };
+    let id = voter.member.id;
     match report.view {
         QuorumView::Healthy(_) | QuorumView::Unsettled { .. } => {
             majority::is_only_voter(&report.view, id).then_some(Exception::OnlyVoter)

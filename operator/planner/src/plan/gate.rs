@@ -3,6 +3,15 @@
 //! A module proposes a [`Disruption`], and [`Gate::permit`] applies the pause, the fence, the
 //! maintenance windows, the priority, the settling time and the majority. The steps that restart a
 //! server or transfer leadership need the resulting [`Permit`], which no other module can create.
+//!
+//! The rules use these states of a server:
+//!
+//! - *Up*: it serves clients and is in sync with the leader.
+//! - *Stopped*: it has a pod, and the kubelet reports that its container is not running. A server
+//!   that is not up need not be stopped. It may be loading its data, or be cut off.
+//! - *Settled*: it has been up for `spec.rollout.minReadySeconds`. Before a move to another storage
+//!   class, a server that keeps crashing must be up for longer: see [`settling_seconds`].
+//! - *Fenced*: `spec.maintenance.fenced` names it, so it neither votes nor touches its volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -105,21 +114,47 @@ impl Disruption {
             Self::Recovery | Self::TieBreaker | Self::Unneeded => Kind::Repair,
         }
     }
+
+    /// Whether the disruption of `server` waits while `spec.rollout.paused` is true.
+    fn obeys_pause(self, server: Option<&Server>) -> bool {
+        match self {
+            Self::Revision | Self::RolloutRestart | Self::StorageClass => true,
+            Self::BegunMove | Self::Password | Self::Revert => true,
+            Self::PreferredZone | Self::TieBreaker => true,
+            Self::Replacement => !server.is_some_and(Server::is_stopped),
+            Self::RequestedTransfer | Self::Directive | Self::Unfence => false,
+            Self::WithoutQuorum | Self::Recovery | Self::Unneeded => false,
+        }
+    }
+
+    /// Whether the disruption waits while a server of the same group is fenced.
+    fn obeys_fence(self) -> bool {
+        match self {
+            Self::Revision | Self::RolloutRestart | Self::StorageClass => true,
+            Self::BegunMove | Self::Password | Self::Revert | Self::Replacement => true,
+            Self::PreferredZone | Self::TieBreaker => false,
+            Self::RequestedTransfer | Self::Directive | Self::Unfence => false,
+            Self::WithoutQuorum | Self::Recovery | Self::Unneeded => false,
+        }
+    }
 }
 
 /// Shows that the gate has allowed one disruption of one server. Its step uses it up.
 #[derive(Debug)]
-pub struct Permit(Disruption, Member);
+pub struct Permit {
+    disruption: Disruption,
+    member: Member,
+}
 
 impl Permit {
     /// Deleting the pod of a non-member, or one that has never run, takes nothing away.
     pub fn unneeded_pod(member: &Member) -> Self {
-        Self(Disruption::Unneeded, member.clone())
+        Self { disruption: Disruption::Unneeded, member: member.clone() }
     }
 
     /// Returns what the gate has allowed, and for which server.
     pub fn into_parts(self) -> (Disruption, Member) {
-        (self.0, self.1)
+        (self.disruption, self.member)
     }
 }
 
@@ -198,29 +233,23 @@ impl Restrictions<'_> {
     /// # Errors
     /// Fails during a pause or a fence, and outside the windows, unless the disruption is exempt.
     pub fn check(&self, disruption: Disruption, server: Option<&Server>) -> Result<(), Blocker> {
-        use Disruption as D;
-        let (obeys_pause, obeys_fence) = match disruption {
-            D::Revision | D::RolloutRestart | D::StorageClass => (true, true),
-            D::BegunMove | D::Password | D::Revert => (true, true),
-            D::Replacement => (!server.is_some_and(Server::is_stopped), true),
-            D::PreferredZone | D::TieBreaker => (true, false),
-            D::RequestedTransfer | D::Directive | D::Unfence => (false, false),
-            D::WithoutQuorum | D::Recovery | D::Unneeded => (false, false),
-        };
-        if obeys_pause && self.desired.rollout.paused {
+        if disruption.obeys_pause(server) && self.desired.rollout.paused {
             return Err(Blocker::Paused);
         }
-        if obeys_fence && self.is_fenced {
+        if disruption.obeys_fence() && self.is_fenced {
             return Err(Blocker::Fenced);
         }
         let has_quorum = self.view.leader_view().is_some();
+        let needs_repair = |server: &Server| {
+            window::needs_repair(server, self.revision, self.age(server), has_quorum)
+        };
         // A new storage class is no repair, because it deletes the server's data.
-        let is_repair = disruption != D::StorageClass
-            && server.is_some_and(|it| {
-                window::needs_repair(it, self.revision, self.age(it), has_quorum)
-            });
-        let closed = self.closed.filter(|_| disruption.kind() == Kind::Planned && !is_repair);
-        closed.map_or(Ok(()), |closed| Err(Blocker::Window(closed)))
+        let is_repair = disruption != Disruption::StorageClass && server.is_some_and(needs_repair);
+        let needs_window = disruption.kind() == Kind::Planned && !is_repair;
+        if needs_window && let Some(closed) = self.closed {
+            return Err(Blocker::Window(closed));
+        }
+        Ok(())
     }
 
     fn age(&self, server: &Server) -> Duration {
@@ -260,7 +289,8 @@ impl Gate<'_> {
         use Disruption as D;
         self.restrictions.check(disruption, Some(server))?;
         self.check_priority(disruption, server)?;
-        let (view, id) = (self.restrictions.view, server.member.id);
+        let view = self.restrictions.view;
+        let id = server.member.id;
         match disruption {
             D::PreferredZone | D::RequestedTransfer | D::TieBreaker => self.check_quorum()?,
             D::Unfence | D::WithoutQuorum | D::Recovery | D::Unneeded => {
@@ -295,7 +325,7 @@ impl Gate<'_> {
                 self.check_all_settled(server)?;
             }
         }
-        Ok(Permit(disruption, server.member.clone()))
+        Ok(Permit { disruption, member: server.member.clone() })
     }
 
     /// Checks that a majority keeps every acknowledged write without the volumes of `leaving`.
@@ -307,6 +337,7 @@ impl Gate<'_> {
         majority::check_deletion(self.restrictions.view, self.suspects_write_loss, voters, leaving)
     }
 
+    /// Checks that no change with a higher priority is in progress. Only new volumes wait for one.
     fn check_priority(&self, disruption: Disruption, server: &Server) -> Result<(), Blocker> {
         let own = match disruption {
             Disruption::Replacement if server.is_up() => Change::LostVolumes,
@@ -326,34 +357,40 @@ impl Gate<'_> {
     fn check_only_one(&self, server: &Server) -> Result<(), Blocker> {
         // Two servers with wrong data would wait for each other, and neither comes up by itself.
         let are_both_wrong = |other| is_out_of_service(other) && is_out_of_service(server);
-        match self.others(server).find(|it| it.has_vote && !it.is_up() && !are_both_wrong(it)) {
-            Some(it) => {
-                Err(Blocker::new(format!("waiting for server {} to come up", it.member.id)))
-            }
-            None if self.is_pool => Ok(()),
-            None => self.check_restart(server),
+        let mut voters = self.others(server).filter(|other| other.has_vote);
+        if let Some(down) = voters.find(|voter| !voter.is_up() && !are_both_wrong(voter)) {
+            return Err(Blocker::new(format!("waiting for server {} to come up", down.member.id)));
         }
+        if self.is_pool {
+            return Ok(());
+        }
+        self.check_restart(server)
     }
 
+    /// Checks that a stable majority remains without `server`, that its next pod gets the right
+    /// template, and that none of the other voters has only just come up.
     fn check_restart(&self, server: &Server) -> Result<(), Blocker> {
         self.check_quorum()?;
         majority::check_restart(self.restrictions.view, server.member.id)?;
         self.check_template(server)?;
         let seconds = self.restrictions.desired.rollout.min_ready_seconds;
-        let up = self.others(server).filter(|it| it.has_vote && it.is_up());
-        match up.map(|it| (self.restrictions.seconds_left(it, seconds), it.member.id)).max() {
-            Some((left @ 1.., server)) => {
-                Err(Blocker::Settling { server, seconds, left: Duration::from_secs(left) })
-            }
-            Some(_) | None => Ok(()),
+        let seconds_left = |voter: &Server| self.restrictions.seconds_left(voter, seconds);
+        let up = self.others(server).filter(|other| other.has_vote && other.is_up());
+        let newest = up.max_by_key(|voter| (seconds_left(voter), voter.member.id));
+        if let Some(newest) = newest
+            && seconds_left(newest) > 0
+        {
+            let left = Duration::from_secs(seconds_left(newest));
+            return Err(Blocker::Settling { server: newest.member.id, seconds, left });
         }
+        Ok(())
     }
 
     /// New volumes take long to fill, so all other servers must be healthy, also those that crash.
     fn check_all_settled(&self, server: &Server) -> Result<(), Blocker> {
         for other in self.others(server) {
-            let (id, seconds) =
-                (other.member.id, settling_seconds(self.restrictions.desired, other));
+            let id = other.member.id;
+            let seconds = settling_seconds(self.restrictions.desired, other);
             if !other.is_up() || self.restrictions.seconds_left(other, seconds) > 0 {
                 let detail = format!("waiting until server {id} has been up for {seconds} s");
                 return Err(Blocker::new(detail));
@@ -369,12 +406,13 @@ impl Gate<'_> {
         }
     }
 
+    /// Checks that the next pod of `server` would not be created from an outdated template.
     fn check_template(&self, server: &Server) -> Result<(), Blocker> {
-        let detail = "waiting for Kubernetes to observe the template of its StatefulSet";
-        match self.outdated_zones.contains(&server.member.zone) {
-            true => Err(Blocker::new(detail)),
-            false => Ok(()),
+        if self.outdated_zones.contains(&server.member.zone) {
+            let detail = "waiting for Kubernetes to observe the template of its StatefulSet";
+            return Err(Blocker::new(detail));
         }
+        Ok(())
     }
 
     fn others(&self, server: &Server) -> impl Iterator<Item = &Server> {

@@ -14,7 +14,7 @@ use super::rollout::RolloutState;
 use super::rollout::restart_requests;
 use super::rollout::restarting;
 use super::step::{PlanBuilder, Step, Wait};
-use super::storage::volume_replacement;
+use super::storage::volume_replacement::{self, DeletedVolume};
 use super::templates;
 use super::timing;
 use crate::model::drift;
@@ -46,9 +46,8 @@ pub fn pause(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pl
     }
     let mut dry_run = PlanBuilder::default();
     directives::plan(context, rollout, &mut dry_run);
-    builder
-        .waits
-        .extend(dry_run.waits.into_iter().filter(|wait| wait.reason.needs_administrator()));
+    let urgent = dry_run.waits.into_iter().filter(|wait| wait.reason.needs_administrator());
+    builder.waits.extend(urgent);
     // The servers of a stopped ensemble stay down for as long as the pause lasts.
     if !is_scaled_to_zero(&context.inventory.group) {
         restarting::report_down_servers(context, builder);
@@ -93,7 +92,7 @@ fn revert_to_last_good(
 /// Plans a reconcile while `spec.maintenance.stopped` is true. The StatefulSets are scaled to zero
 /// and delete the pods.
 pub fn stop(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
-    if let Some((_, warning)) = volume_replacement::last_copy(context) {
+    if let Some(DeletedVolume { warning, .. }) = volume_replacement::last_copy(context) {
         let message = format!(
             "spec.maintenance.stopped is true: waiting because there is no quorum, and {warning}. \
              Delete the pod to continue."

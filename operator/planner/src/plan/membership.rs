@@ -85,7 +85,8 @@ pub fn of_site(
     remote: &[Server],
 ) -> Membership {
     voters.retain(|id| remote.iter().all(|server| server.member.id != *id));
-    let is_lost = |it: &&Server| it.member.zone.iter().any(|site| desired.sites.is_lost(site));
+    let is_lost =
+        |server: &&Server| server.member.zone.iter().any(|site| desired.sites.is_lost(site));
     let lost: BTreeSet<ServerId> = remote.iter().filter(is_lost).map(|it| it.member.id).collect();
     match compare(desired, ensemble, &voters) {
         membership if lost.is_empty() || desired.problem.is_some() => membership,
@@ -118,18 +119,16 @@ pub fn compare(desired: &Desired, ensemble: &Ensemble, voters: &BTreeSet<ServerI
     let mut change = Change::default();
     for member in &ensemble.members {
         let is_wanted = slots.iter().any(|slot| slot.pod == member.pod);
-        let servers = match (is_wanted, voters.contains(&member.id)) {
-            (true, true) => continue,
-            (true, false) => &mut change.joining,
-            (false, true) => &mut change.leaving,
-            (false, false) => &mut change.removable,
-        };
-        servers.insert(member.id);
+        let is_voter = voters.contains(&member.id);
+        if is_wanted && !is_voter {
+            change.joining.insert(member.id);
+        } else if !is_wanted && is_voter {
+            change.leaving.insert(member.id);
+        } else if !is_wanted {
+            change.removable.insert(member.id);
+        }
     }
     let is_vacant = |slot: &PodSlot| ensemble.members.iter().all(|member| member.pod != slot.pod);
     change.vacant = slots.into_iter().filter(is_vacant).collect();
-    match change == Change::default() {
-        true => Membership::InSync,
-        false => Membership::Changing(change),
-    }
+    if change == Change::default() { Membership::InSync } else { Membership::Changing(change) }
 }

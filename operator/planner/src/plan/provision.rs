@@ -21,6 +21,7 @@ use crate::crd::spec::Mode;
 use crate::model::desired::Desired;
 use crate::model::drift;
 use crate::model::ensemble::{ZoneName, ZoneVoters};
+use crate::model::quorum::ServerId;
 use crate::model::reasons::Reason;
 use crate::model::revision::{Revision, template_revision};
 use crate::names;
@@ -56,10 +57,8 @@ pub fn plan(
         }
     };
     let before = builder.steps.len();
-    for (_, revision) in revisions_in_use(rollout, inventory)
-        .iter()
-        .filter(|(name, _)| !revisions.contains_key(*name))
-    {
+    let in_use = revisions_in_use(rollout, inventory);
+    for (_, revision) in in_use.iter().filter(|(name, _)| !revisions.contains_key(*name)) {
         // Applied rather than created, because the ConfigMap may exist without its label or owner.
         // Its name is derived from its content, so overwriting is safe.
         builder.step(Step::Apply(config_map::revision(desired, revision)));
@@ -79,7 +78,7 @@ pub fn plan(
     }));
     builder.wait_if_some(Reason::InvalidSpec, unknown_zones_message(context, rollout, objects));
     let taken = wanted.iter().filter_map(|object| name_conflict(&object.key, objects, desired));
-    let taken: Vec<(ObjectKey, String)> = taken.collect();
+    let taken: Vec<NameConflict> = taken.collect();
     let mut lacks_set = false;
     for object in wanted {
         match objects.get(&object.key) {
@@ -92,7 +91,7 @@ pub fn plan(
         }
     }
     if !taken.is_empty() {
-        let named: Vec<&str> = taken.iter().map(|(_, description)| description.as_str()).collect();
+        let named: Vec<&str> = taken.iter().map(|conflict| conflict.description.as_str()).collect();
         builder.wait(
             Reason::NameTaken,
             format!(
@@ -103,27 +102,26 @@ pub fn plan(
         );
     }
     // Servers can start without a PodDisruptionBudget.
-    if lacks_set || taken.iter().any(|(key, _)| key.kind != Kind::PodDisruptionBudget) {
+    if lacks_set || taken.iter().any(|conflict| conflict.kind != Kind::PodDisruptionBudget) {
         return Provisioned::No;
     }
-    match builder.steps.iter().skip(before).any(Step::blocks_restarts) {
-        true => Provisioned::No,
-        false => Provisioned::Yes,
+    if builder.steps.iter().skip(before).any(Step::blocks_restarts) {
+        Provisioned::No
+    } else {
+        Provisioned::Yes
     }
 }
 
 /// Returns the PodDisruptionBudget. That of a site is closed while none of its voters may go down.
 fn budget(context: &PlanContext<'_>) -> Option<Object> {
-    let (desired, pods) = (context.desired, budget_pod_count(context));
+    let desired = context.desired;
+    let pods = budget_pod_count(context);
     if context.sites.voters.is_empty() {
         return disruption_budget::budget(desired, pods);
     }
     let is_needed = context.servers.iter().any(|server| server.has_vote);
-    disruption_budget::of_site(
-        desired,
-        pods,
-        !is_needed || site_gate::restart_blocker(context).is_none(),
-    )
+    let allows_eviction = !is_needed || site_gate::restart_blocker(context).is_none();
+    disruption_budget::of_site(desired, pods, allows_eviction)
 }
 
 fn server_services(context: &PlanContext<'_>) -> Vec<Object> {
@@ -131,8 +129,10 @@ fn server_services(context: &PlanContext<'_>) -> Vec<Object> {
     let mut records = inventory.bootstrap.iter().flatten();
     let may_start_empty = records.any(|record| record.permission == BootstrapPermission::Open);
     // The first reconcile has not read them, and an invalid spec must not change them.
-    let is_known = inventory.members().is_some() && desired.problem.is_none();
-    let members = ensemble.members.iter().filter(|_| is_known);
+    if inventory.members().is_none() || desired.problem.is_some() {
+        return Vec::new();
+    }
+    let members = ensemble.members.iter();
     members.filter_map(|member| service::of_server(desired, member, may_start_empty)).collect()
 }
 
@@ -151,17 +151,22 @@ fn is_unwanted(context: &PlanContext<'_>, key: &ObjectKey, wanted: &[Object]) ->
 }
 
 fn client_service(context: &PlanContext<'_>) -> Object {
-    match promotion::is_pending(context) {
-        true => service::client_during_promotion(context.desired),
-        false => service::client(context.desired, context.formed),
+    if promotion::is_pending(context) {
+        service::client_during_promotion(context.desired)
+    } else {
+        service::client(context.desired, context.formed)
     }
 }
 
 /// Returns the next steps for a missing object.
 fn create(context: &PlanContext<'_>, object: Object) -> Vec<Step> {
+    if object.key.kind == Kind::Secret {
+        return Vec::from_iter(password::generate(context, None));
+    }
+    if object.key.kind == Kind::StatefulSet && password::lacks_digest(context) {
+        return Vec::new();
+    }
     match volume_replacement::change(context.desired, context.inventory, context.servers) {
-        _ if object.key.kind == Kind::Secret => Vec::from_iter(password::generate(context, None)),
-        _ if object.key.kind == Kind::StatefulSet && password::lacks_digest(context) => Vec::new(),
         Some(change) => change.create(object),
         None => vec![Step::Apply(object.if_absent())],
     }
@@ -265,21 +270,30 @@ pub fn correct_drift(object: Object, live: &Value) -> Option<Step> {
 /// count, the hash annotation differs too.
 fn is_scaled_by_hand(object: &Object, live: &Value) -> bool {
     let wanted = &object.value["spec"]["replicas"];
-    object.key.kind == Kind::StatefulSet && live["spec"]["replicas"] != *wanted && {
-        let mut restored = live.clone();
-        restored["spec"]["replicas"] = wanted.clone();
-        object.is_covered_by(&restored)
+    if object.key.kind != Kind::StatefulSet || live["spec"]["replicas"] == *wanted {
+        return false;
     }
+    let mut restored = live.clone();
+    restored["spec"]["replicas"] = wanted.clone();
+    object.is_covered_by(&restored)
 }
 
-/// Returns the key and a description with the owner, if the object exists and has another owner.
+/// An object of another owner, with a name that this ensemble needs.
+struct NameConflict {
+    kind: Kind,
+    /// The object and its owner, for messages.
+    description: String,
+}
+
+/// Returns a conflict if the object exists and has another owner.
 fn name_conflict(
     key: &ObjectKey,
     objects: &BTreeMap<ObjectKey, Arc<Value>>,
     desired: &Desired,
-) -> Option<(ObjectKey, String)> {
+) -> Option<NameConflict> {
     let live = objects.get(key).filter(|live| !objects::is_owned_by_cluster(live, desired))?;
-    Some((key.clone(), format!("{key} ({})", objects::describe_owner(live))))
+    let description = format!("{key} ({})", objects::describe_owner(live));
+    Some(NameConflict { kind: key.kind, description })
 }
 
 /// Adopts the bootstrap and members ConfigMaps that a deleted ZabCluster of this name left
@@ -327,7 +341,8 @@ fn replica_count(context: &PlanContext<'_>, zone: &ZoneVoters, live: Option<&Val
         in_zone.filter_map(|member| member.pod.rsplit_once('-')?.1.parse::<usize>().ok());
     let needed = ordinals.max().map_or(0, |last| last + 1);
     let are_known = |leader_view: &LeaderView| {
-        leader_view.voters.iter().all(|id| context.all_servers().any(|it| it.member.id == *id))
+        let is_known = |id: &ServerId| context.all_servers().any(|server| server.member.id == *id);
+        leader_view.voters.iter().all(is_known)
     };
     if context.view.leader_view().is_some_and(are_known) {
         return needed;
@@ -345,11 +360,8 @@ pub fn clean_up(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut
 /// Deletes the StatefulSets of zones without members, and the orphaned pods of removed servers.
 /// PVCs are not deleted.
 fn remove_vacated_sets(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
-    let (Some(stored), Ok(objects)) =
-        (context.inventory.members(), &context.inventory.group.objects)
-    else {
-        return;
-    };
+    let Some(stored) = context.inventory.members() else { return };
+    let Ok(objects) = &context.inventory.group.objects else { return };
     let needed = match context.view.leader_view() {
         Some(leader_view) => &leader_view.voters,
         None if context.desired.mode == Mode::Stopped => &BTreeSet::new(),
@@ -390,11 +402,9 @@ fn remove_old_revisions(
     builder: &mut PlanBuilder,
 ) {
     let inventory = context.inventory;
-    let (Ok(revisions), Ok(pods), Ok(objects)) =
-        (&inventory.group.revisions, &inventory.group.pods, &inventory.group.objects)
-    else {
-        return;
-    };
+    let Ok(revisions) = &inventory.group.revisions else { return };
+    let Ok(pods) = &inventory.group.pods else { return };
+    let Ok(objects) = &inventory.group.objects else { return };
     if !builder.steps.is_empty() || inventory.group.volumes.is_err() {
         return;
     }

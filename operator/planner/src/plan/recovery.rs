@@ -40,9 +40,28 @@ const EMPTY_SECONDS: i64 = 60;
 /// they return. Servers accept a jump of at most 65,536 epochs.
 const EPOCH_GAP: i64 = 10_000;
 
-/// How up to date a server is: its current epoch and the last transaction in its log. The greatest
-/// position would win an election.
-type LogPosition = (i64, Position);
+/// How up to date a server is. The greatest position would win an election, so the order of the
+/// fields matters.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LogPosition {
+    /// The server's current epoch.
+    epoch: i64,
+    /// The last transaction in its log.
+    last: Position,
+}
+
+/// A server that responds and has data, so that a recovery could start from it.
+#[derive(Clone, Copy)]
+struct Survivor<'a> {
+    server: &'a Server,
+    position: LogPosition,
+}
+
+impl<'a> Survivor<'a> {
+    fn of(server: &'a Server) -> Option<Self> {
+        Some(Self { server, position: log_position(server)? })
+    }
+}
 
 /// The response to a requested recovery, to be recorded in the members ConfigMap.
 pub enum Recovery {
@@ -69,7 +88,8 @@ pub fn plan(
     }
     let table = &context.inventory.members()?.table;
     let nonce = &context.desired.recovery.nonce;
-    let (is_requested, force) = (is_requested(context, table), context.desired.recovery.force);
+    let is_requested = is_requested(context, table);
+    let force = context.desired.recovery.force;
     match context.view {
         // A recovery in progress completes first, even if the nonce has changed again.
         QuorumView::NoQuorum { .. } if survivor_awaiting_restart(context, table).is_some() => {
@@ -89,12 +109,12 @@ pub fn plan(
         }
         QuorumView::NoQuorum { .. } | QuorumView::Unknown { .. } if is_requested => {
             match choose_survivor(context) {
-                Ok((server, (_, last))) => {
+                Ok(Survivor { server, position }) => {
                     let survivor = server.member.id;
                     let recovered = Recovered {
                         nonce: nonce.clone(),
                         survivor: Some(survivor),
-                        position: Some(last),
+                        position: Some(position.last),
                         epoch: survivor_configuration(context, survivor).epoch(),
                     };
                     Some(Recovery::From(survivor, recovered))
@@ -141,8 +161,10 @@ pub fn is_in_progress(context: &PlanContext<'_>) -> bool {
         QuorumView::Unknown { .. } => context.formed && context.desired.recovery.force,
         QuorumView::Healthy(_) | QuorumView::Unsettled { .. } => false,
     };
-    let is_possible = is_possible && context.unpromoted().is_none();
-    let Some(stored) = context.inventory.members().filter(|_| is_possible) else { return false };
+    if !is_possible || context.unpromoted().is_some() {
+        return false;
+    }
+    let Some(stored) = context.inventory.members() else { return false };
     survivor_awaiting_restart(context, &stored.table).is_some()
         || (is_requested(context, &stored.table) && choose_survivor(context).is_ok())
 }
@@ -167,26 +189,28 @@ fn log_position(server: &Server) -> Option<LogPosition> {
 }
 
 fn reported_position(report: &ServerReport) -> Option<LogPosition> {
-    (report.epoch > 0 && report.loading().is_none()).then_some((report.epoch, report.logged))
+    let has_data = report.epoch > 0 && report.loading().is_none();
+    has_data.then_some(LogPosition { epoch: report.epoch, last: report.logged })
 }
 
 /// Returns a sentence that lists the servers that have data and wait for a leader, most up to date
 /// first.
 pub fn describe_survivors<'a>(servers: impl Iterator<Item = &'a Server>) -> String {
     // A serving server's position changes constantly, which would cause endless status updates.
-    let waiting = servers.filter(|server| server.report.as_ref().is_some_and(|it| !it.serving));
-    let mut survivors: Vec<_> =
-        waiting.filter_map(|it| Some((log_position(it)?, &it.member.pod))).collect();
-    survivors.sort_by_key(|(position, _)| std::cmp::Reverse(*position));
-    let line = |((epoch, last), pod): &(LogPosition, &String)| {
+    let waiting =
+        servers.filter(|server| server.report.as_ref().is_some_and(|report| !report.serving));
+    let mut survivors: Vec<Survivor<'_>> = waiting.filter_map(Survivor::of).collect();
+    if survivors.is_empty() {
+        return "No server with data is known to be waiting for a leader.".to_owned();
+    }
+    survivors.sort_by_key(|survivor| std::cmp::Reverse(survivor.position));
+    let describe = |survivor: &Survivor<'_>| {
+        let pod = &survivor.server.member.pod;
+        let LogPosition { epoch, last } = survivor.position;
         format!("{pod} (epoch {epoch}, zxid {:#x})", last.epoch << 32 | last.counter)
     };
-    match survivors.iter().map(line).collect::<Vec<_>>().join(", ") {
-        none if none.is_empty() => {
-            "No server with data is known to be waiting for a leader.".to_owned()
-        }
-        some => format!("Survivors: {some}."),
-    }
+    let descriptions: Vec<String> = survivors.iter().map(describe).collect();
+    format!("Survivors: {}.", descriptions.join(", "))
 }
 
 /// Returns the most up-to-date observer. All transactions on an observer were acknowledged.
@@ -222,20 +246,19 @@ fn check_possible(context: &PlanContext<'_>) -> Result<(), Refusal> {
 }
 
 /// Returns the server to recover from, or the reason why the recovery is refused.
-fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosition), Refusal> {
+fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<Survivor<'a>, Refusal> {
     check_possible(context)?;
     let request = &context.desired.recovery;
-    let survivors =
-        || context.all_servers().filter_map(|server| Some((server, log_position(server)?)));
-    let (best, best_position) = survivors()
-        .max_by_key(|(_, position)| *position)
+    let survivors = || context.all_servers().filter_map(Survivor::of);
+    let best = survivors()
+        .max_by_key(|survivor| survivor.position)
         .ok_or("no reachable server has data to recover from")?;
-    let named = |pod: &String| survivors().find(|(server, _)| server.member.pod == *pod);
-    let best_pod = &best.member.pod;
-    let (server, position) = match &request.survivor {
-        None => (best, best_position),
+    let named = |pod: &String| survivors().find(|survivor| survivor.server.member.pod == *pod);
+    let best_pod = &best.server.member.pod;
+    let chosen = match &request.survivor {
+        None => best,
         Some(pod) => named(pod).ok_or_else(|| {
-            let last = best_position.1;
+            let last = best.position.last;
             Refusal(format!(
                 "{pod} is unreachable or has no data. {best_pod} has the newest data ({last})"
             ))
@@ -243,7 +266,7 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
     };
     let unknown = context.unknown_voters();
     let voters = || context.all_servers().filter(|server| server.has_vote);
-    let seen = voters().filter(|it| self::log_position(it).is_some() && !it.is_copy()).count();
+    let seen = voters().filter(|voter| log_position(voter).is_some() && !voter.is_copy()).count();
     // `force` does not override this: the voters may be electing a leader right now.
     if seen >= majority(voters().count() + unknown.len()) {
         let detail = "a majority of the voters is reachable and has its data, so the quorum can \
@@ -251,33 +274,34 @@ fn choose_survivor<'a>(context: &PlanContext<'a>) -> Result<(&'a Server, LogPosi
         return Err(detail.into());
     }
     // `force` does not override this either: the restart would delete the survivor's data.
-    if let Some(warning) = context.deleted_volume_warning(server) {
+    if let Some(warning) = context.deleted_volume_warning(chosen.server) {
         return Err(Refusal(format!(
             "{warning}. Then delete the pod, and bind new PVCs to those volumes"
         )));
     }
     if request.force {
-        return Ok((server, position));
+        return Ok(chosen);
     }
-    if position < best_position {
+    if chosen.position < best.position {
         return Err(Refusal(format!(
             "{} is at {}, but {best_pod} has newer data, up to {}. Set spec.recovery.survivor to \
              {best_pod}, or set spec.recovery.force to discard the newer writes",
-            server.member.pod, position.1, best_position.1
+            chosen.server.member.pod, chosen.position.last, best.position.last
         )));
     }
-    if let Some((pod, newer)) = most_recent_observer(context).filter(|(_, newer)| *newer > position)
+    if let Some((pod, newer)) = most_recent_observer(context)
+        && newer > chosen.position
     {
         return Err(Refusal(format!(
             "{best_pod} is at {}, but observer {pod} has acknowledged writes up to {}, which \
              would be discarded. Back up PVC {}, then set spec.recovery.force",
-            position.1,
-            newer.1,
+            chosen.position.last,
+            newer.last,
             names::volume_claim(pod)
         )));
     }
     check_all_data_seen(context, &unknown)?;
-    Ok((server, position))
+    Ok(chosen)
 }
 
 /// Fails if a server that the operator cannot ask may have newer data.
@@ -385,12 +409,14 @@ pub fn report_data_loss(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
     let was_reported = context.inventory.has_condition_reason(Reason::DataLost);
     let has_lasted = |server: &Server| {
         was_reported
-            || timing::not_ready_seconds(context, server).is_some_and(|it| it >= EMPTY_SECONDS)
+            || timing::not_ready_seconds(context, server)
+                .is_some_and(|seconds| seconds >= EMPTY_SECONDS)
     };
     // A joining server is expected to be empty and has acknowledged no writes.
     let voters = || context.all_servers().filter(|server| server.has_vote);
-    let empty =
-        voters().filter(|it| it.is_empty() || it.is_copy()).filter(|server| has_lasted(server));
+    let empty = voters()
+        .filter(|voter| voter.is_empty() || voter.is_copy())
+        .filter(|server| has_lasted(server));
     let unknown = context.unknown_voters();
     let empty = empty.map(|server| server.member.id).chain(unknown.iter().copied());
     let empty: BTreeSet<ServerId> = empty.collect();
@@ -399,31 +425,30 @@ pub fn report_data_loss(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
         return;
     }
     // A joining server may have synced fully before the voters lost their data.
-    let positions =
-        context.all_servers().filter_map(|server| Some((log_position(server)?, server)));
-    let best_position = positions.max_by_key(|(position, _)| *position);
+    let best =
+        context.all_servers().filter_map(Survivor::of).max_by_key(|survivor| survivor.position);
     let is_loading = |report: &ServerReport| report.loading().is_some();
     let unseen = voters().find(|server| server.report.as_ref().is_none_or(is_loading));
     let force = if unknown.is_empty() { "" } else { " and set spec.recovery.force" };
-    let alternative = match (best_position, unseen) {
-        (Some(((_, last), server)), _) => format!(
-            "recover from {}, which is at {last}: change spec.recovery.nonce{force}. A recovery \
+    let alternative = if let Some(Survivor { server, position }) = best {
+        format!(
+            "recover from {}, which is at {}: change spec.recovery.nonce{force}. A recovery \
              discards the writes that only the other servers had",
-            server.member.pod
-        ),
-        (None, Some(server)) => format!(
+            server.member.pod, position.last
+        )
+    } else if let Some(server) = unseen {
+        format!(
             "bring up server {} ({}), which may have the latest data, and then recover from it",
             server.member.id, server.member.pod
-        ),
-        (None, None) => match most_recent_observer(context) {
-            Some((pod, (_, last))) => format!(
-                "start from a copy of PVC {} with the file myid removed: observer {pod} is at \
-                 {last}",
-                names::volume_claim(pod)
-            ),
-            None => "discard the data: delete this ZabCluster and its PVCs, then create it again"
-                .to_owned(),
-        },
+        )
+    } else if let Some((pod, position)) = most_recent_observer(context) {
+        format!(
+            "start from a copy of PVC {} with the file myid removed: observer {pod} is at {}",
+            names::volume_claim(pod),
+            position.last
+        )
+    } else {
+        "discard the data: delete this ZabCluster and its PVCs, then create it again".to_owned()
     };
     builder.wait(
         Reason::DataLost,

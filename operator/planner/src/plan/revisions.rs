@@ -56,9 +56,9 @@ impl LastGood {
         let mut volumes = inventory.group.volumes.iter().flatten().map(|(_, volume)| volume);
         match &self.revision {
             Some(good) => good.pods["spec"]["securityContext"]["runAsUser"] == USER_ID,
-            None => volumes.any(|it| {
-                it.belongs_to_member()
-                    && it.annotations.contains_key(names::DEFAULT_USER_ANNOTATION)
+            None => volumes.any(|volume| {
+                volume.belongs_to_member()
+                    && volume.annotations.contains_key(names::DEFAULT_USER_ANNOTATION)
             }),
         }
     }
@@ -75,11 +75,11 @@ impl LastGood {
             return revision.has_pod_defaults;
         }
         // A standby and a joining site count as formed before they have any revision.
-        let is_standby =
-            inventory.bootstrap.iter().flatten().any(|it| {
-                it.source.is_some() || it.ensemble.members.iter().all(Member::is_of_site)
-            });
-        let volumes = || voters.volumes.iter().flatten().filter(|(_, it)| it.belongs_to_member());
+        let is_standby = inventory.bootstrap.iter().flatten().any(|bootstrap| {
+            bootstrap.source.is_some() || bootstrap.ensemble.members.iter().all(Member::is_of_site)
+        });
+        let volumes =
+            || voters.volumes.iter().flatten().filter(|(_, volume)| volume.belongs_to_member());
         volumes().any(|(_, it)| it.annotations.contains_key(names::POD_DEFAULTS_ANNOTATION))
             || ((is_standby || !inventory.has_formed()) && volumes().next().is_none())
     }
@@ -198,7 +198,8 @@ impl LastGood {
             return name;
         }
         let revision = inventory.revision(name);
-        let is_same = |known: &&Revision| revision.iter().any(|it| it.is_same_in(zone, known));
+        let is_same =
+            |known: &&Revision| revision.iter().any(|content| content.is_same_in(zone, known));
         known.find(is_same).map_or(name, Revision::name)
     }
 }
@@ -242,5 +243,5 @@ fn revision_of(server: &Server) -> Option<&str> {
 
 fn most_frequent<'a>(names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let names: Vec<&str> = names.collect();
-    names.iter().copied().max_by_key(|name| names.iter().filter(|it| *it == name).count())
+    names.iter().copied().max_by_key(|name| names.iter().filter(|other| *other == name).count())
 }

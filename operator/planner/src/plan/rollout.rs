@@ -2,6 +2,12 @@
 //!
 //! Recorded state is used only to be more cautious. It supplies the last good revision, on which
 //! lost pods are recreated, and the reason why the rollout was halted.
+//!
+//! - The *target* is the revision that the spec calls for.
+//! - The *last good* revision is the latest one on which all servers were healthy.
+//! - The target is *unproven* while the last good revision is another one. It may be unable to
+//!   start, so the servers try it one at a time.
+//! - A server is *stale* while its pod runs a revision other than the target.
 
 pub mod cordon;
 pub mod halting;
@@ -98,50 +104,57 @@ impl RolloutState {
 /// Derives the state of the rollout.
 pub fn assess(context: &PlanContext<'_>) -> RolloutState {
     let target = context.target_name.to_owned();
-    let ids = |on_target: bool| -> BTreeSet<ServerId> {
-        let servers = context.servers.iter().filter(|server| match on_target {
-            true => server.runs(&target),
-            false => server.runs_other_than(&target),
-        });
-        servers.map(|server| server.member.id).collect()
-    };
-    let (updated, stale) = (ids(true), ids(false));
+    let updated: BTreeSet<ServerId> =
+        context.servers_on(context.target_name).map(|server| server.member.id).collect();
+    let stale = context.servers.iter().filter(|server| server.runs_other_than(&target));
+    let stale: BTreeSet<ServerId> = stale.map(|server| server.member.id).collect();
     let all_healthy = matches!(context.view, QuorumView::Healthy(_))
         && updated.len() == context.ensemble.members.len()
         && context.servers.iter().all(Server::is_up);
     let last_good = if all_healthy { Some(target.clone()) } else { context.last_good.name.clone() };
     let unproven = last_good.as_ref().is_some_and(|good| *good != target);
-    let first =
+    let is_first_start =
         last_good.is_none() || (!all_healthy && context.inventory.recorded.rollout.is_none());
     let is_running = context.desired.mode == Mode::Running;
-    let has_no_turn = |server: &Server| match stale.contains(&server.member.id) {
-        true => cordon::blocks_restart(context, server),
-        false => server.is_up() || !server.has_vote,
+    let has_no_turn = |server: &Server| {
+        if stale.contains(&server.member.id) {
+            cordon::blocks_restart(context, server)
+        } else {
+            server.is_up() || !server.has_vote
+        }
     };
     let blocker = context.restrictions().check(Disruption::Revision, None).err();
-    let phase = match halt(context, &target, unproven) {
-        Some(halt) => Phase::Halted(halt),
-        None if stale.is_empty() && !unproven && first => Phase::Bootstrapping,
-        None if stale.is_empty() && !unproven => Phase::Complete,
-        None if blocker == Some(Blocker::Paused) => Phase::Paused(Pause::Rollout),
-        None if !is_running || blocker == Some(Blocker::Fenced) => {
-            Phase::Paused(Pause::Maintenance)
-        }
-        None if unproven && restart_order::waits_for_window(context) => Phase::WaitingForWindow,
-        None if !stale.is_empty() && context.servers.iter().all(has_no_turn) => Phase::Cordoned,
-        None => Phase::Rolling,
+    let is_complete = stale.is_empty() && !unproven;
+    let phase = if let Some(halt) = halt(context, &target, unproven) {
+        Phase::Halted(halt)
+    } else if is_complete && is_first_start {
+        Phase::Bootstrapping
+    } else if is_complete {
+        Phase::Complete
+    } else if blocker == Some(Blocker::Paused) {
+        Phase::Paused(Pause::Rollout)
+    } else if !is_running || blocker == Some(Blocker::Fenced) {
+        Phase::Paused(Pause::Maintenance)
+    } else if unproven && restart_order::waits_for_window(context) {
+        Phase::WaitingForWindow
+    } else if !stale.is_empty() && context.servers.iter().all(has_no_turn) {
+        Phase::Cordoned
+    } else {
+        Phase::Rolling
     };
     // No unproven revision is tried now. A stopped ensemble starts all servers at once, and a
     // paused operator cannot roll back.
     let is_suspended = !is_running || recovery::is_in_progress(context);
-    let next = match is_suspended {
-        true => BTreeSet::new(),
-        false => restart_order::next(context, &phase, &target, last_good.as_deref()),
+    let next = if is_suspended {
+        BTreeSet::new()
+    } else {
+        restart_order::next(context, &phase, &target, last_good.as_deref())
     };
     let halted = is_suspended || matches!(phase, Phase::Halted(_));
-    let templates = match unproven {
-        true => templates::unproven(context, &next, halted),
-        false => templates::proven(context),
+    let templates = if unproven {
+        templates::unproven(context, &next, halted)
+    } else {
+        templates::proven(context)
     };
     let recorded = context.recorded_rollout().cloned();
     let stored_good = last_good.clone().filter(|name| context.inventory.revision(name).is_some());

@@ -24,7 +24,7 @@ pub fn plan(desired: &Desired, inventory: &Inventory) -> Vec<Step> {
     let certificates = certificates.flat_map(|it| [&it.mounted, &it.source]).flatten();
     // A Secret of the user or of cert-manager is not deleted with the `ZabCluster`.
     let is_own =
-        |live: &&Value| objects::controller(live).is_some_and(|it| it["uid"] == desired.uid);
+        |live: &&Value| objects::controller(live).is_some_and(|owner| owner["uid"] == desired.uid);
     let secrets = passwords.chain(certificates.map(|it| &it.object)).filter(is_own);
     secrets.filter_map(|live| add_volumes(live, inventory)).collect()
 }
@@ -34,10 +34,12 @@ fn add_volumes(secret: &Value, inventory: &Inventory) -> Option<Step> {
     let owners = metadata["ownerReferences"].as_array()?;
     let volumes = inventory.group.volumes.iter().flatten();
     let missing: Vec<Value> = volumes
-        .filter(|(_, it)| !it.terminating && owners.iter().all(|owner| owner["uid"] != it.uid))
-        .map(|(name, it)| {
+        .filter(|(_, volume)| {
+            !volume.terminating && owners.iter().all(|owner| owner["uid"] != volume.uid)
+        })
+        .map(|(name, volume)| {
             let kind = "PersistentVolumeClaim";
-            json!({ "apiVersion": "v1", "kind": kind, "name": name, "uid": it.uid })
+            json!({ "apiVersion": "v1", "kind": kind, "name": name, "uid": volume.uid })
         })
         .collect();
     let key = ObjectKey { kind: Kind::Secret, name: metadata["name"].as_str()?.to_owned() };

@@ -43,16 +43,20 @@ pub fn lock_blocker(context: &PlanContext<'_>) -> Option<String> {
 
 /// Returns why no voter of this site may go down now, as a clause.
 pub fn restart_blocker(context: &PlanContext<'_>) -> Option<String> {
-    let down = context.sites.voters.iter().find(|server| !server.is_up());
-    let down = down.map(|it| format!("server {} ({}) is not up", it.member.id, it.member.pod));
-    down.or_else(|| lock_blocker(context).filter(|_| !context.sites.voters.is_empty()))
+    if context.sites.voters.is_empty() {
+        return None;
+    }
+    if let Some(down) = context.sites.voters.iter().find(|server| !server.is_up()) {
+        return Some(format!("server {} ({}) is not up", down.member.id, down.member.pod));
+    }
+    lock_blocker(context)
 }
 
 /// Whether this site may prepare to take a voter down: it is the only site, or it holds the lock
 /// and the other sites are up.
 pub fn has_turn(context: &PlanContext<'_>) -> bool {
     context.sites.voters.is_empty()
-        || own_lock(context).is_some() && restart_blocker(context).is_none()
+        || (own_lock(context).is_some() && restart_blocker(context).is_none())
 }
 
 /// Whether this site is the primary site in its own spec, and in that of every site that votes.
@@ -62,7 +66,7 @@ pub fn is_agreed_primary(context: &PlanContext<'_>) -> bool {
         && desired.sites.are_set()
         && desired.sites.own == desired.sites.primary
         && context.servers.iter().any(|server| server.has_vote)
-        && !sites.published(desired).into_keys().any(|it| differs(context, it, PRIMARY_SITE))
+        && !sites.published(desired).into_keys().any(|site| differs(context, site, PRIMARY_SITE))
 }
 
 fn differs(context: &PlanContext<'_>, site: &str, field: &str) -> bool {
@@ -74,7 +78,7 @@ fn differs(context: &PlanContext<'_>, site: &str, field: &str) -> bool {
 pub fn may_be_copy(context: &PlanContext<'_>) -> bool {
     let is_restored = |server: &Server| {
         let mut claims = originality(context.inventory, &server.member.pod);
-        server.is_copy() || claims.any(|it| it == Some(false))
+        server.is_copy() || claims.any(|original| original == Some(false))
     };
     context.servers.iter().any(is_restored) && !context.servers.iter().any(Server::serves)
 }
@@ -98,7 +102,8 @@ fn removed_message(context: &PlanContext<'_>) -> Option<String> {
 /// Returns another site whose rollout has servers left to restart.
 pub fn rolling_site<'a>(context: &PlanContext<'a>) -> Option<&'a str> {
     let mut published = context.sites.published(context.desired).into_iter();
-    let (site, _) = published.find(|(_, it)| it.is_some_and(|it| it.is_rolling))?;
+    let (site, _) =
+        published.find(|(_, published)| published.is_some_and(|state| state.is_rolling))?;
     (context.agreed_for < ABANDONED).then_some(site)
 }
 
@@ -122,7 +127,7 @@ pub fn is_left_behind(context: &PlanContext<'_>, server: &Server) -> bool {
     });
     let is_restoring = context.inventory.members().is_some_and(|it| it.table.restored.is_some());
     is_outdated
-        && (!context.sites.voters.is_empty() || is_restoring && server.is_empty())
+        && (!context.sites.voters.is_empty() || (is_restoring && server.is_empty()))
         && context.agreed_for >= OUTDATED
         && timing::not_ready_seconds(context, server) >= Some(timing::STUCK_SECONDS)
 }
@@ -148,37 +153,50 @@ pub fn change_blocker(context: &PlanContext<'_>, leaving: &BTreeSet<ServerId>) -
             ));
         }
     }
-    let is_own = |id: &ServerId| context.server(*id).is_some_and(|it| it.member.is_of_site());
-    let (site, _, _) = voter_counts(context).find(|(_, has, wanted)| has < wanted)?;
+    let is_own =
+        |id: &ServerId| context.server(*id).is_some_and(|server| server.member.is_of_site());
+    let site = voter_counts(context).find(|count| count.actual < count.wanted)?.site;
     leaving.iter().any(is_own).then(|| format!("Waiting until site {site} has all its voters."))
 }
 
-/// Returns the name of each other site, with the voters that it has and that it should have.
-fn voter_counts<'a>(
-    context: &PlanContext<'a>,
-) -> impl Iterator<Item = (&'a str, usize, usize)> + use<'a> {
+/// How many voters a site has, and how many the spec gives it.
+struct VoterCount<'a> {
+    site: &'a str,
+    actual: usize,
+    wanted: usize,
+}
+
+/// Counts the voters of each other site.
+fn voter_counts<'a>(context: &PlanContext<'a>) -> impl Iterator<Item = VoterCount<'a>> + use<'a> {
     let PlanContext { desired, sites, .. } = *context;
     let others = desired.sites.all.iter().filter(|site| site.name != desired.sites.own);
     others.map(|site| {
-        let has = sites.voters.iter().filter(|it| it.member.zone.as_ref() == Some(&site.name));
-        (site.name.as_str(), has.count(), usize::from(desired_voters(site)))
+        let voters =
+            sites.voters.iter().filter(|voter| voter.member.zone.as_ref() == Some(&site.name));
+        VoterCount {
+            site: &site.name,
+            actual: voters.count(),
+            wanted: usize::from(desired_voters(site)),
+        }
     })
 }
 
 /// Reports the other sites' voters that are down, missing or surplus, and the specs that differ.
 pub fn report(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
     let PlanContext { desired, sites, .. } = *context;
-    for server in sites.voters.iter().filter(|_| context.formed) {
-        if let Some(problem) = server.problem() {
+    for server in &sites.voters {
+        if context.formed
+            && let Some(problem) = server.problem()
+        {
             builder.wait_for_server(server, Reason::WaitingForSite, format!("Server {problem}."));
         }
     }
     if sites.shared.is_none() || desired.problem.is_some() {
         return;
     }
-    builder
-        .waits
-        .splice(..0, removed_message(context).map(|it| Wait::new(Reason::SiteRemoved, it)));
+    if let Some(message) = removed_message(context) {
+        builder.waits.insert(0, Wait::new(Reason::SiteRemoved, message));
+    }
     for site in sites.published(desired).into_keys() {
         let fields = sites.differences(desired, site).join(", ");
         let message = match site {
@@ -187,9 +205,10 @@ pub fn report(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
         };
         builder.wait_if_some(Reason::SitesDiffer, message);
     }
-    for (site, has, wanted) in voter_counts(context).filter(|(_, has, wanted)| has != wanted) {
+    let differing = voter_counts(context).filter(|count| count.actual != count.wanted);
+    for VoterCount { site, actual, wanted } in differing {
         let message =
-            format!("Site {site} has {}, and should have {wanted}.", counted(has, "voter"));
+            format!("Site {site} has {}, and should have {wanted}.", counted(actual, "voter"));
         builder.wait(Reason::MembersChange, message);
     }
 }

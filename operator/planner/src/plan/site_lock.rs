@@ -36,21 +36,26 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let first_locked = builder.steps.iter().position(needs_lock);
     let target = builder.steps.iter().find_map(|step| taken_down(context, step));
     let is_wanted = is_shared && wants_turn(context, rollout, builder);
-    let blocker = match (target, first_locked) {
-        (None, Some(_)) => site_gate::lock_blocker(context),
-        _ => site_gate::restart_blocker(context),
+    let is_only_reconfiguration = target.is_none() && first_locked.is_some();
+    let blocker = if is_only_reconfiguration {
+        site_gate::lock_blocker(context)
+    } else {
+        site_gate::restart_blocker(context)
     };
     let leader = context.view.leader_view().and_then(|view| context.leader(view));
     let is_copy = is_shared && site_gate::may_be_copy(context);
     if blocker.is_some() || leader.is_none() || is_copy {
         builder.steps.retain(|step| !needs_lock(step));
     }
-    if let Some(detail) = blocker.as_ref().filter(|_| first_locked.is_some() || is_wanted) {
+    if let Some(detail) = &blocker
+        && (first_locked.is_some() || is_wanted)
+    {
         builder.wait(Reason::WaitingForSite, format!("The next change waits, because {detail}."));
     }
     // A blocked step was dropped, so the lock is not taken for it.
     let position = first_locked.filter(|_| blocker.is_none());
-    let (Some(shared), Some(leader)) = (&context.sites.shared, leader) else { return };
+    let Some(shared) = &context.sites.shared else { return };
+    let Some(leader) = leader else { return };
     let mut state = shared.state.clone();
     let own_lock = site_gate::own_lock(context);
     let purpose = if position.is_some() {
@@ -86,14 +91,16 @@ fn taken_down<'a>(context: &PlanContext<'a>, step: &Step) -> Option<&'a Server> 
     let synced = context.view.leader_view().map(|view| &view.synced);
     let is_target = |server: &&Server| match step {
         Step::Delete { key, .. } if key.kind == Kind::PersistentVolumeClaim => {
-            let claim = context.inventory.group.volumes.iter().find_map(|it| it.get(&key.name));
+            let claim =
+                context.inventory.group.volumes.iter().find_map(|volumes| volumes.get(&key.name));
             names::pod(&key.name) == Some(&server.member.pod)
-                && claim.is_some_and(|it| it.may_have_data)
+                && claim.is_some_and(|claim| claim.may_have_data)
         }
         Step::CheckAdmission(claim) => names::pod(&claim.key.name) == Some(&server.member.pod),
         _ => {
             step.restart().is_some_and(|restart| restart.pod == server.member.pod)
-                && (server.serves() || synced.is_some_and(|it| it.contains(&server.member.id)))
+                && (server.serves()
+                    || synced.is_some_and(|synced| synced.contains(&server.member.id)))
         }
     };
     context.servers.iter().filter(|server| server.has_vote).find(is_target)
@@ -113,7 +120,7 @@ fn wants_turn(
     let (last, next): (Vec<&Server>, Vec<&Server>) =
         stale.partition(|server| site_gate::restarts_last(context, server));
     let is_only_leader_left = !last.is_empty() && next.is_empty();
-    if let Some(site) = site_gate::rolling_site(context).filter(|_| is_only_leader_left) {
+    if is_only_leader_left && let Some(site) = site_gate::rolling_site(context) {
         let message = format!("The leader restarts after the servers of site {site}.");
         builder.wait(Reason::WaitingForSite, message);
     }
@@ -146,7 +153,8 @@ fn published(
     rollout: &RolloutState,
     before: Option<&Published>,
 ) -> Published {
-    let (desired, before) = (context.desired, before.cloned().unwrap_or_default());
+    let desired = context.desired;
+    let before = before.cloned().unwrap_or_default();
     let authorities = context.tls.certificates.as_ref().and_then(|it| it.issuers.clone());
     Published {
         digests: match desired.problem {

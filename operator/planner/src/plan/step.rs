@@ -277,14 +277,16 @@ impl Step {
     /// Returns the step that deletes a PVC at the version that was read.
     pub fn delete_claim(name: &str, volume: &Volume) -> Self {
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.to_owned() };
-        let (uid, resource_version) = (volume.uid.clone(), volume.resource_version.clone());
+        let uid = volume.uid.clone();
+        let resource_version = volume.resource_version.clone();
         Self::Delete { key, version: ObjectVersion { uid, resource_version, is_orphan: false } }
     }
 
     /// Returns the step that deletes a non-member pod at the version that was read.
     pub fn delete_pod(name: &str, pod: &Pod) -> Self {
         let key = ObjectKey { kind: Kind::Pod, name: name.to_owned() };
-        let (uid, resource_version) = (pod.uid.clone(), pod.resource_version.clone());
+        let uid = pod.uid.clone();
+        let resource_version = pod.resource_version.clone();
         Self::Delete {
             key,
             version: ObjectVersion { uid, resource_version, is_orphan: pod.is_orphan },
@@ -300,13 +302,15 @@ impl Step {
     /// it. The budget would only block the repair of another pod.
     pub fn restart_pod(permit: Permit, pod: &Pod, cause: &str) -> Self {
         let (disruption, member) = permit.into_parts();
-        let (uid, cause) = (pod.uid.clone(), cause.to_owned());
+        let uid = pod.uid.clone();
+        let cause = cause.to_owned();
         let restart = Restart { server: member.id, pod: member.pod, uid, cause, disruption };
-        match (disruption, pod.ready) {
-            (Disruption::Unneeded | Disruption::Recovery, _) | (_, Readiness::NotSince(_)) => {
-                Self::ReplaceIdle { restart, resource_version: pod.resource_version.clone() }
-            }
-            (_, Readiness::Since(_)) => Self::Evict(restart),
+        let is_ready = matches!(pod.ready, Readiness::Since(_));
+        let skips_budget = matches!(disruption, Disruption::Unneeded | Disruption::Recovery);
+        if is_ready && !skips_budget {
+            Self::Evict(restart)
+        } else {
+            Self::ReplaceIdle { restart, resource_version: pod.resource_version.clone() }
         }
     }
 
@@ -428,10 +432,12 @@ impl Step {
     /// Whether both steps do the same thing to the same object. Restarts are compared by pod UID
     /// only.
     pub(super) fn is_same_action(&self, other: &Self) -> bool {
-        match (self.restart(), other.restart()) {
-            (Some(one), Some(two)) => one.uid == two.uid,
-            _ => self == other,
+        if let Some(one) = self.restart()
+            && let Some(two) = other.restart()
+        {
+            return one.uid == two.uid;
         }
+        self == other
     }
 
     /// Returns the kind and the object of the step, which identify it in the status.

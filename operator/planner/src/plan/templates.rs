@@ -47,7 +47,8 @@ pub fn proven(context: &PlanContext<'_>) -> Templates {
 /// Returns the templates for when the last good revision differs from the target. `next` holds the
 /// servers to restart next. If the rollout is `halted`, every template gets the last good revision.
 pub fn unproven(context: &PlanContext<'_>, next: &BTreeSet<ServerId>, halted: bool) -> Templates {
-    let (target, good) = (context.target, &context.last_good.revision);
+    let target = context.target;
+    let good = &context.last_good.revision;
     let revision = |zone: &ZoneVoters| {
         if !halted && should_use_target(context, zone, next) {
             return Some(target.clone());
@@ -64,8 +65,9 @@ pub fn unproven(context: &PlanContext<'_>, next: &BTreeSet<ServerId>, halted: bo
 /// Whether the zone's placement is known. Without it, a pod could be scheduled into any zone. The
 /// pods of a site may be.
 fn has_placement(context: &PlanContext<'_>, zone: &ZoneVoters) -> bool {
+    let mut members = context.ensemble.members.iter();
     zone.name.as_ref().is_none_or(|name| context.target.placement.values.contains_key(name))
-        || context.ensemble.members.iter().any(|it| it.zone == zone.name && it.is_of_site())
+        || members.any(|member| member.zone == zone.name && member.is_of_site())
 }
 
 fn should_use_target(
@@ -80,9 +82,12 @@ fn should_use_target(
     // already has the target keeps it, because the last good revision may no longer start.
     let resync = context.directives().resync;
     if resync.is_some() || context.fenced().is_some() {
-        let keeps = |server: &Server| match is_being_recreated(context, server) {
-            true => live_template(context, &zone.name) == Some(target),
-            false => server.runs(target) && server.is_misplaced(),
+        let keeps = |server: &Server| {
+            if is_being_recreated(context, server) {
+                live_template(context, &zone.name) == Some(target)
+            } else {
+                server.runs(target) && server.is_misplaced()
+            }
         };
         return in_zone.iter().any(|server| resync == Some(server.member.id) && keeps(server));
     }

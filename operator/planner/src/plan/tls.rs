@@ -38,11 +38,14 @@ pub struct TlsState {
 }
 
 impl TlsState {
-    /// Derives the state, and moves `last_good` to a stage that fits the pods.
+    /// Derives the state, and moves `last_good` to a stage that fits the pods. `all` are the
+    /// `voters` and the observers.
     pub fn assess(
         desired: &Desired,
         inventory: &Inventory,
-        (voters, all, sites): (&[Server], &[Server], &OtherSites),
+        voters: &[Server],
+        all: &[Server],
+        sites: &OtherSites,
         last_good: &mut LastGood,
         now: Timestamp,
     ) -> Self {
@@ -50,8 +53,7 @@ impl TlsState {
         // The certificates are planned first, so that a stopped ensemble that is about to get TLS
         // does not count as using it.
         let good = last_good.revision.as_ref().map(|good| good.tls);
-        let certificates =
-            certificates::plan(desired, inventory, (all, sites), (&in_use, good), now);
+        let certificates = certificates::plan(desired, inventory, all, sites, &in_use, good, now);
         *last_good = in_use.align(last_good.clone(), desired, voters);
         let is_ready = |it: &CertificatePlan| it.problem.is_none() && it.unusable.is_none();
         let may_add_tls = certificates.as_ref().is_some_and(is_ready);
@@ -129,8 +131,8 @@ impl TlsState {
     }
 
     fn pending_message(&self, desired: &Desired) -> String {
-        let behind = self.in_use.users.iter().filter(|(_, stage)| *stage != self.stage);
-        let behind: Vec<&str> = behind.map(|(name, _)| name.as_str()).take(NAMES_MAX).collect();
+        let behind = self.in_use.users.iter().filter(|user| user.stage != self.stage);
+        let behind: Vec<&str> = behind.map(|user| user.name.as_str()).take(NAMES_MAX).collect();
         let has_no_certificate =
             self.certificates.iter().any(|it| it.problem.is_some() || it.unusable.is_some());
         let cause = if !self.in_use.is_complete {

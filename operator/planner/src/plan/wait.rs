@@ -41,8 +41,10 @@ pub fn to_status(waits: &[Wait], recorded: &[WaitStatus], now: Timestamp) -> Vec
     let mut all = Vec::new();
     for wait in waits {
         let since = wait.find_in(recorded).map_or(Time(now), |old| old.since.clone());
-        let (reason, subject) = (wait.reason.to_string(), wait.subject.clone());
-        all.extend((!wait.is_in(&all)).then_some(WaitStatus { reason, subject, since }));
+        if !wait.is_in(&all) {
+            let reason = wait.reason.to_string();
+            all.push(WaitStatus { reason, subject: wait.subject.clone(), since });
+        }
     }
     all
 }

@@ -93,16 +93,24 @@ pub fn needs_repair(
     let is_obsolete = |key| next.is_some_and(|next| !start_errors::needs(next, key));
     // One failed request makes a server look down, so this goes by the readiness of its pod.
     let is_ready = server.pod.as_ref().is_some_and(|pod| matches!(pod.ready, Readiness::Since(_)));
-    let patience = match &server.report {
-        _ if is_ready => return false,
-        Some(report) if report.loading().is_some() => return false,
-        _ if server.is_stopped() && server.is_flapping() => Duration::ZERO,
-        _ if !missing.is_empty() && missing.iter().all(is_obsolete) => RECREATION,
-        _ if !has_quorum => RETRIES,
-        _ if server.live_pod().is_some_and(Pod::lacks_volume_source) => SHORT,
-        _ if server.may_get_a_new_node() => NEW_NODE,
-        _ if server.is_stuck() => RETRIES,
-        _ => SHORT,
+    let is_loading = server.report.as_ref().is_some_and(|report| report.loading().is_some());
+    if is_ready || is_loading {
+        return false;
+    }
+    let patience = if server.is_stopped() && server.is_flapping() {
+        Duration::ZERO
+    } else if !missing.is_empty() && missing.iter().all(is_obsolete) {
+        RECREATION
+    } else if !has_quorum {
+        RETRIES
+    } else if server.live_pod().is_some_and(Pod::lacks_volume_source) {
+        SHORT
+    } else if server.may_get_a_new_node() {
+        NEW_NODE
+    } else if server.is_stuck() {
+        RETRIES
+    } else {
+        SHORT
     };
     age >= patience
 }

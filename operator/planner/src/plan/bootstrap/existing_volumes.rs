@@ -76,10 +76,10 @@ pub fn is_any_restored(desired: &Desired, ensemble: &Ensemble, inventory: &Inven
     let is_member =
         |claim: &str| names::pod(claim).is_some_and(|pod| ensemble.member_in(pod).is_some());
     let mut volumes = inventory.group.volumes.iter().flatten();
-    volumes.any(|(claim, it)| {
-        may_have_member_data(it)
-            && it.ensemble_id.is_none()
-            && !is_from_own_set(desired, it)
+    volumes.any(|(claim, volume)| {
+        may_have_member_data(volume)
+            && volume.ensemble_id.is_none()
+            && !is_from_own_set(desired, volume)
             && is_member(claim)
     })
 }
@@ -144,12 +144,8 @@ pub fn storage_spec_changed(
     let claimed = owned_sets(desired, inventory);
     let claimed = claimed.map(|(_, set)| stateful_set::claimed(&desired.storage, Some(set)));
     let claimed: Vec<Storage> = claimed.collect();
-    if bootstrap
-        .storage
-        .iter()
-        .chain(&claimed)
-        .any(|requested| !requested.has_same_classes(&desired.storage))
-    {
+    let mut earlier = bootstrap.storage.iter().chain(&claimed);
+    if earlier.any(|requested| !requested.has_same_classes(&desired.storage)) {
         return true;
     }
     let is_too_large = |name: &str, volume: &Volume| {
@@ -157,11 +153,14 @@ pub fn storage_spec_changed(
         was_never_bound(desired, volume) && quantity(&volume.requested) > size
     };
     let mut volumes = inventory.group.volumes.iter().flatten();
-    volumes.any(|(name, volume)| match claimed.is_empty() {
-        false => is_too_large(name, volume),
-        // The StatefulSets are already deleted. Restart the bootstrap so that it also deletes PVCs
-        // that do not match the spec.
-        true => is_unusable(desired, name, volume),
+    volumes.any(|(name, volume)| {
+        if claimed.is_empty() {
+            // The StatefulSets are already deleted. Restart the bootstrap so that it also deletes
+            // PVCs that do not match the spec.
+            is_unusable(desired, name, volume)
+        } else {
+            is_too_large(name, volume)
+        }
     })
 }
 
@@ -226,11 +225,13 @@ fn claimed_log(inventory: &Inventory) -> Option<Option<Claim>> {
 /// class. Returns `None` if the spec names no class, because the default class is unknown.
 fn claimed_data(inventory: &Inventory, requested: &Claim) -> Option<Claim> {
     let volumes = inventory.group.volumes.iter().flatten();
-    let mut kept =
-        volumes.filter(|(claim, it)| may_have_member_data(it) && !is_log(claim)).map(|(_, it)| it);
+    let mut kept = volumes
+        .filter(|(claim, volume)| may_have_member_data(volume) && !is_log(claim))
+        .map(|(_, volume)| volume);
     let class = requested.storage_class_name.as_ref()?;
     // A hand-made PVC may have no class, and new PVCs without one would never be bound.
-    let first = kept.next().filter(|it| it.storage_class.iter().any(|class| !class.is_empty()))?;
+    let first =
+        kept.next().filter(|volume| volume.storage_class.iter().any(|class| !class.is_empty()))?;
     let is_there = |it: &Volume| it.storage_class.as_ref() == Some(class);
     (!is_there(first) && !kept.any(is_there))
         .then(|| Claim { storage_class_name: first.storage_class.clone(), ..requested.clone() })
@@ -257,7 +258,8 @@ pub fn class_change(desired: &Desired, inventory: &Inventory) -> StorageStatus {
 /// Whether the volumes have moved to the data class in the spec. The bootstrap ConfigMap is
 /// immutable, so it still has the first class.
 fn has_moved(desired: &Desired, inventory: &Inventory) -> bool {
-    let (recorded, class) = (&inventory.recorded, &desired.classes.data_class_name);
+    let recorded = &inventory.recorded;
+    let class = &desired.classes.data_class_name;
     let is_recorded = recorded.bootstrapped
         && !recorded.storage_refused
         && recorded.storage.as_ref() == Some(&desired.classes);
@@ -278,19 +280,16 @@ pub fn keep_existing_storage(
     let bootstrap = inventory.bootstrap.iter().flatten().next();
     let initial = bootstrap.and_then(|bootstrap| bootstrap.storage.as_ref());
     let requested = desired.storage.clone();
-    let (data, log) = match (owned_sets(desired, inventory).next(), initial) {
-        (Some((_, set)), _) => (
-            stateful_set::claim(set, names::DATA_VOLUME),
-            stateful_set::claim(set, names::LOG_VOLUME),
-        ),
-        (None, Some(initial)) => {
-            let data = (!has_moved(desired, inventory)).then(|| initial.data.claim.clone());
-            (data, initial.log.clone())
-        }
-        (None, None) => {
-            let log = claimed_log(inventory).unwrap_or(requested.log.clone());
-            (claimed_data(inventory, &requested.data.claim), log)
-        }
+    let (data, log) = if let Some((_, set)) = owned_sets(desired, inventory).next() {
+        let data = stateful_set::claim(set, names::DATA_VOLUME);
+        let log = stateful_set::claim(set, names::LOG_VOLUME);
+        (data, log)
+    } else if let Some(initial) = initial {
+        let data = (!has_moved(desired, inventory)).then(|| initial.data.claim.clone());
+        (data, initial.log.clone())
+    } else {
+        let log = claimed_log(inventory).unwrap_or(requested.log.clone());
+        (claimed_data(inventory, &requested.data.claim), log)
     };
     if log.is_some() != requested.log.is_some() {
         let location = if log.is_some() { "on separate PVCs" } else { "on its data PVCs" };

@@ -51,7 +51,7 @@ type Volumes = BTreeMap<String, Volume>;
 pub fn needs_job(desired: &Desired, inventory: &Inventory) -> bool {
     let mut volumes = inventory.group.volumes.iter().flatten();
     let recorded = inventory.recorded.restore.as_ref();
-    let has_begun = recorded.is_some_and(|it| it.phase != RestorePhase::Skipped)
+    let has_begun = recorded.is_some_and(|restore| restore.phase != RestorePhase::Skipped)
         || volumes.any(|(_, volume)| is_pending(volume));
     matches!(inventory.bootstrap, Ok(None))
         && !inventory.recorded.bootstrapped
@@ -73,9 +73,8 @@ pub fn blocks_bootstrap(
     builder: &mut PlanBuilder,
 ) -> bool {
     // The bootstrap itself waits while the PVCs are unknown.
-    let (Some(observed), Ok(volumes)) = (&inventory.restore, &inventory.group.volumes) else {
-        return false;
-    };
+    let Ok(volumes) = &inventory.group.volumes else { return false };
+    let Some(observed) = &inventory.restore else { return false };
     let is_restored = record(desired, inventory).is_some();
     if has_ensemble(desired, inventory, volumes) && !is_restored {
         return false;
@@ -90,8 +89,10 @@ pub fn blocks_bootstrap(
         }
     };
     let mut restore = Restore { desired, inventory, volumes, observed, builder };
+    if is_restored {
+        return restore.remove_job("The restore has succeeded.");
+    }
     match &desired.restore {
-        _ if is_restored => return restore.remove_job("The restore has succeeded."),
         Some(source) => restore.advance(source),
         None => restore.refuse_empty_start(),
     }
@@ -105,7 +106,7 @@ fn has_ensemble(desired: &Desired, inventory: &Inventory, volumes: &Volumes) -> 
     let has_sets = existing_volumes::owned_sets(desired, inventory).next().is_some();
     let mut reports = inventory.group.reports.values().flatten();
     volumes.values().any(|volume| volume.belongs_to_member() && !volume.terminating)
-        || table.is_some_and(|it| it.ensemble_id == desired.uid && it.last_good.is_some())
+        || table.is_some_and(|table| table.ensemble_id == desired.uid && table.last_good.is_some())
         || (has_sets && reports.any(ServerReport::has_formed))
 }
 
@@ -122,8 +123,17 @@ fn lacks_node(pod: &RestorePod) -> bool {
 
 fn has_ended(job: &Value) -> bool {
     let mut conditions = job["status"]["conditions"].as_array().into_iter().flatten();
-    conditions
-        .any(|it| it["status"] == "True" && (it["type"] == "Complete" || it["type"] == "Failed"))
+    conditions.any(|condition| {
+        let is_final = condition["type"] == "Complete" || condition["type"] == "Failed";
+        condition["status"] == "True" && is_final
+    })
+}
+
+/// The voter whose PVCs get the data.
+struct FirstVoter<'a> {
+    slot: &'a PodSlot,
+    /// Whether the restore has begun in another zone, and must start again in that of `slot`.
+    is_moving: bool,
 }
 
 /// The inputs and the output of one reconcile of a restore.
@@ -138,17 +148,18 @@ struct Restore<'a> {
 impl<'a> Restore<'a> {
     fn advance(&mut self, source: &RestoreSource) {
         let slots = pod_slots(&self.desired.name, &self.desired.counts);
-        let volume = match source {
-            RestoreSource::Volume(volume) => Some((volume, &self.observed.source)),
-            RestoreSource::Backup(_) => None,
-        };
-        let ensemble = (self.desired, self.inventory);
-        if let Some(problem) = volume.and_then(|it| from_volume::problem(ensemble, it, &slots)) {
+        let server = &self.observed.source;
+        if let RestoreSource::Volume(volume) = source
+            && let Some(problem) =
+                from_volume::problem(self.desired, self.inventory, volume, server, &slots)
+        {
             self.delete_job();
             let message = format!("Cannot restore from {}: {problem}.", source_location(source));
             return self.builder.wait(Reason::RestoreFailed, message);
         }
-        let Some((first, is_moving)) = self.first_voter(source, &slots) else { return };
+        let Some(FirstVoter { slot: first, is_moving }) = self.first_voter(source, &slots) else {
+            return;
+        };
         let claims = from_backup_objects::claims(self.desired, first);
         if let Some(message) = self.conflict(&slots, &claims) {
             return self.builder.wait(Reason::RestoreBlocked, message);
@@ -163,7 +174,7 @@ impl<'a> Restore<'a> {
         }
         let Some(claim_uids) = self.provide_claims(claims, is_moving) else { return };
         let claim_uids: Vec<&str> = claim_uids.iter().map(String::as_str).collect();
-        if let Some((volume, server)) = volume
+        if let RestoreSource::Volume(volume) = source
             && let Some(message) = from_volume::wait_message(volume, server)
         {
             self.builder.requeue_within(SOURCE_POLL);
@@ -188,7 +199,8 @@ impl<'a> Restore<'a> {
     fn provide_job(&mut self, wanted: Object, progress: &str) -> Option<&'a Value> {
         let has_started = self.pods().any(|pod| !matches!(pod.attempt, Attempt::Pending(_)));
         let is_current = |job: &&Value| {
-            let [live, wanted] = [*job, &wanted.value].map(|it| &it["metadata"]["annotations"]);
+            let live = &job["metadata"]["annotations"];
+            let wanted = &wanted.value["metadata"]["annotations"];
             live[names::APPLIED_ANNOTATION] == wanted[names::APPLIED_ANNOTATION]
                 && (has_started || live[ARCHIVER_ANNOTATION] == wanted[ARCHIVER_ANNOTATION])
                 && job["metadata"]["deletionTimestamp"].is_null()
@@ -209,30 +221,29 @@ impl<'a> Restore<'a> {
         );
         let Some(job) = self.provide_job(wanted, &progress) else { return };
         let latest = self.latest_pod(job);
-        let error = match (latest.map(|pod| &pod.attempt), &self.observed.start_error) {
-            (Some(Attempt::Succeeded(_)), _) => {
-                self.builder.step(record);
-                return self.running(progress);
+        let attempt = latest.map(|pod| &pod.attempt);
+        if let Some(Attempt::Succeeded(_)) = attempt {
+            self.builder.step(record);
+            return self.running(progress);
+        }
+        if has_ended(job) {
+            self.remove_job("The check starts again.");
+            return;
+        }
+        let error = if let Some(error) = self.error_of(attempt) {
+            error.to_owned()
+        } else if let Some(Attempt::Pending(Some(cause))) = attempt {
+            // An autoscaler may remove any other cause.
+            if !latest.is_some_and(lacks_node) || !cause.to_lowercase().contains("volume") {
+                return self.running(format!("{progress} Its pod has no node: {cause}"));
             }
-            _ if has_ended(job) => {
-                self.remove_job("The check starts again.");
-                return;
-            }
-            (Some(Attempt::Failed(error)), _) | (None | Some(Attempt::Pending(_)), Some(error)) => {
-                error.clone()
-            }
-            (Some(Attempt::Pending(Some(cause))), _) => {
-                // An autoscaler may remove any other cause.
-                if !latest.is_some_and(lacks_node) || !cause.to_lowercase().contains("volume") {
-                    return self.running(format!("{progress} Its pod has no node: {cause}"));
-                }
-                format!(
-                    "no node can mount both the source's and the new volumes. In spec.storage, \
-                     choose a class with volumeBindingMode WaitForFirstConsumer that has a volume \
-                     for the source's node. The scheduler says: {cause}"
-                )
-            }
-            _ => return self.running(progress),
+            format!(
+                "no node can mount both the source's and the new volumes. In spec.storage, \
+                 choose a class with volumeBindingMode WaitForFirstConsumer that has a volume \
+                 for the source's node. The scheduler says: {cause}"
+            )
+        } else {
+            return self.running(progress);
         };
         let message = format!(
             "The restore from {} would fail, so do not stop the source: {}.",
@@ -240,6 +251,15 @@ impl<'a> Restore<'a> {
             error.trim_end_matches('.'),
         );
         self.builder.wait(Reason::RestoreFailed, message);
+    }
+
+    /// Returns why the latest `attempt` of the Job has failed, or why none can start.
+    fn error_of(&self, attempt: Option<&'a Attempt>) -> Option<&'a str> {
+        match attempt {
+            Some(Attempt::Failed(error)) => Some(error),
+            None | Some(Attempt::Pending(_)) => self.observed.start_error.as_deref(),
+            Some(_) => None,
+        }
     }
 
     fn latest_pod(&self, job: &Value) -> Option<&'a RestorePod> {
@@ -253,12 +273,12 @@ impl<'a> Restore<'a> {
         &self,
         source: &RestoreSource,
         slots: &'s [PodSlot],
-    ) -> Option<(&'s PodSlot, bool)> {
+    ) -> Option<FirstVoter<'s>> {
         let mut voters = Vec::from_iter(slots);
         voters.dedup_by_key(|slot| slot.zone.clone());
         let claim = |slot: &PodSlot| {
             let claim = self.volumes.get(&names::volume_claim(&slot.pod));
-            claim.filter(|it| is_pending(it) && !it.terminating)
+            claim.filter(|volume| is_pending(volume) && !volume.terminating)
         };
         voters.retain(|slot| from_volume::reaches(self.desired, self.inventory, slot));
         let current = voters.iter().position(|slot| claim(slot).is_some()).unwrap_or(0);
@@ -271,15 +291,16 @@ impl<'a> Restore<'a> {
         let &current = voters.first()?;
         let is_unschedulable = claim(current).is_some_and(|claim| {
             // Leaving a bound PVC wastes a volume. Only a source on a volume justifies that.
-            let can_move = match claim.may_have_data {
-                true => source.is_on_volume(),
-                false => !claim.annotations.contains_key(SELECTED_NODE_ANNOTATION),
+            let can_move = if claim.may_have_data {
+                source.is_on_volume()
+            } else {
+                !claim.annotations.contains_key(SELECTED_NODE_ANNOTATION)
             };
             can_move && self.pods().any(|pod| pod.voter == current.pod && lacks_node(pod))
         });
         let mut usable = voters.into_iter().skip(usize::from(is_unschedulable));
         let first = usable.find(|slot| !self.is_lost(&slot.pod)).unwrap_or(current);
-        Some((first, first.pod != current.pod))
+        Some(FirstVoter { slot: first, is_moving: first.pod != current.pod })
     }
 
     /// Whether a pod on a lost node has the PVCs of `voter`.
@@ -344,23 +365,27 @@ impl<'a> Restore<'a> {
         let obsolete = self.volumes.iter().filter(|(name, volume)| {
             let is_abandoned = names::pod(name).is_some_and(|voter| self.is_lost(voter))
                 && claims.iter().all(|claim| claim.key.name != **name);
-            match volume.terminating {
-                true => !is_abandoned,
-                false => is_pending(volume) && !is_wanted(name, volume),
+            if volume.terminating {
+                !is_abandoned
+            } else {
+                is_pending(volume) && !is_wanted(name, volume)
             }
         });
         let missing = claims.iter().filter(|it| !self.volumes.contains_key(&it.key.name));
         let missing = Vec::from_iter(missing.cloned().map(Step::Create));
         let obsolete: Vec<(&String, &Volume)> = obsolete.collect();
         let pods = self.inventory.group.pods.iter().flatten().map(|(pod, _)| pod.as_str());
-        let leftovers: Vec<&str> = pods.chain(obsolete.iter().map(|it| it.0.as_str())).collect();
+        let obsolete_names = obsolete.iter().map(|(name, _)| name.as_str());
+        let leftovers: Vec<&str> = pods.chain(obsolete_names).collect();
         if !leftovers.is_empty() {
             // The Job's pod would keep a PVC from being deleted.
             self.delete_job();
             let undeleted = obsolete.iter().filter(|(_, volume)| !volume.terminating);
             self.builder.steps.extend(undeleted.map(|(name, it)| Step::delete_claim(name, it)));
             // Only the new PVCs record the zone to which the restore has moved.
-            self.builder.steps.extend(missing.into_iter().filter(|_| is_moving));
+            if is_moving {
+                self.builder.steps.extend(missing);
+            }
             let leftovers = leftovers.join(", ");
             self.running(format!("The restore waits for the deletion of {leftovers}."));
             return None;
@@ -380,31 +405,30 @@ impl<'a> Restore<'a> {
         // A second pod on the same volumes could replace the data after the first has succeeded.
         let is_alone = self.pods().all(|pod| pod.has_ended || Some(pod) == latest);
         let progress = progress(self.desired, source);
-        match (latest.map(|pod| &pod.attempt), &self.observed.start_error) {
-            (Some(Attempt::Succeeded(result)), _) if is_alone => {
-                self.builder.steps.extend(self.completion(source, first, result));
-                self.running(progress);
-            }
+        let attempt = latest.map(|pod| &pod.attempt);
+        if is_alone && let Some(Attempt::Succeeded(result)) = attempt {
+            self.builder.steps.extend(self.completion(source, first, result));
+            self.running(progress);
+        } else if has_ended(job) {
             // The pod with the result was deleted.
-            _ if has_ended(job) => drop(self.remove_job("The restore starts again.")),
-            (Some(Attempt::Failed(error)), _) | (None | Some(Attempt::Pending(_)), Some(error)) => {
-                let message = format!(
-                    "Failed to restore from {}: {}. No server starts until Job {} succeeds.",
-                    source_location(source),
-                    error.trim_end_matches('.'),
-                    names::restore_job(&self.desired.name),
-                );
-                self.builder.wait(Reason::RestoreFailed, message);
-            }
-            (Some(Attempt::Pending(Some(cause))), _) => {
-                let cause = cause.trim_end_matches('.');
-                let beside = self.observed.archiver.iter().map(|name| {
-                    format!(" It must join the archiver of {name}, which has the store's volume.")
-                });
-                let beside = String::from_iter(beside);
-                self.running(format!("{progress} Its pod has no node: {cause}.{beside}"));
-            }
-            _ => self.running(progress),
+            self.remove_job("The restore starts again.");
+        } else if let Some(error) = self.error_of(attempt) {
+            let message = format!(
+                "Failed to restore from {}: {}. No server starts until Job {} succeeds.",
+                source_location(source),
+                error.trim_end_matches('.'),
+                names::restore_job(&self.desired.name),
+            );
+            self.builder.wait(Reason::RestoreFailed, message);
+        } else if let Some(Attempt::Pending(Some(cause))) = attempt {
+            let cause = cause.trim_end_matches('.');
+            let beside = self.observed.archiver.iter().map(|name| {
+                format!(" It must join the archiver of {name}, which has the store's volume.")
+            });
+            let beside = String::from_iter(beside);
+            self.running(format!("{progress} Its pod has no node: {cause}.{beside}"));
+        } else {
+            self.running(progress);
         }
     }
 
@@ -416,7 +440,8 @@ impl<'a> Restore<'a> {
         first: &PodSlot,
         result: &RestoreResult,
     ) -> Option<Step> {
-        let (desired, inventory) = (self.desired, self.inventory);
+        let desired = self.desired;
+        let inventory = self.inventory;
         let is_free = |id: &ServerId| inventory.annotated_ids().all(|taken| taken != *id);
         let id = (1..=u8::MAX).map(ServerId).find(is_free)?;
         let PodSlot { pod, zone } = first.clone();
@@ -453,10 +478,9 @@ impl<'a> Restore<'a> {
         self.delete_job();
         let pending = self.volumes.iter().filter(|(_, volume)| is_pending(volume));
         let pending: Vec<&str> = pending.map(|(name, _)| name.as_str()).collect();
-        let claims = match pending.join(", ") {
-            none if none.is_empty() => none,
-            some => format!(" and these PVCs: {some}"),
-        };
+        let pending = pending.join(", ");
+        let claims =
+            if pending.is_empty() { String::new() } else { format!(" and these PVCs: {pending}") };
         let message = format!(
             "spec.bootstrap.fromBackup or fromVolume was removed before its restore succeeded. To \
              continue the restore, set it again. To start without it, create this ZabCluster again \

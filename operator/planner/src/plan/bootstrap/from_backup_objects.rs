@@ -143,7 +143,8 @@ fn options(desired: &Desired, source: &RestoreSource) -> Vec<String> {
 fn template(desired: &Desired, source: &RestoreSource, slot: &PodSlot) -> Value {
     let revision = pods::revision(desired);
     let voter = revision.pod_template(&desired.name, &slot.zone);
-    let (command, options) = (&["restore"], &options(desired, source));
+    let command = &["restore"];
+    let options = &options(desired, source);
     let mut pod = match source {
         RestoreSource::Backup(backup) => {
             let store = &backup.store;
@@ -176,11 +177,11 @@ fn template(desired: &Desired, source: &RestoreSource, slot: &PodSlot) -> Value 
     for field in ["resources", "securityContext"] {
         spec["containers"][0][field] = voter["spec"]["containers"][0][field].clone();
     }
-    let log =
-        desired.storage.log.as_ref().map(|_| (names::LOG_VOLUME, names::log_claim(&slot.pod)));
-    for (name, claim) in
-        [(names::DATA_VOLUME, names::volume_claim(&slot.pod))].into_iter().chain(log)
-    {
+    let mut claims = vec![(names::DATA_VOLUME, names::volume_claim(&slot.pod))];
+    if desired.storage.log.is_some() {
+        claims.push((names::LOG_VOLUME, names::log_claim(&slot.pod)));
+    }
+    for (name, claim) in claims {
         let volume = json!({ "name": name, "persistentVolumeClaim": { "claimName": claim } });
         push(&mut spec["volumes"], volume);
         let mount = json!({ "name": name, "mountPath": format!("/{name}") });

@@ -19,15 +19,18 @@ pub(super) const VOLUMES: [&str; 2] = ["source", "source-log"];
 
 /// Whether the source's volumes may be usable in the zone of `slot`.
 pub(super) fn reaches(desired: &Desired, inventory: &Inventory, slot: &PodSlot) -> bool {
-    let (zones, values) = (&inventory.nodes.source_zones, &desired.servers.placement.values);
+    let zones = &inventory.nodes.source_zones;
+    let values = &desired.servers.placement.values;
     let value = slot.zone.as_ref().and_then(|zone| values.get(zone));
     zones.is_empty() || value.is_none_or(|value| zones.contains(value))
 }
 
 /// Returns why the restore cannot succeed. The user learns that while the source still runs.
 pub(super) fn problem(
-    (desired, inventory): (&Desired, &Inventory),
-    (source, observed): (&FromVolume, &SourceServer),
+    desired: &Desired,
+    inventory: &Inventory,
+    source: &FromVolume,
+    observed: &SourceServer,
     slots: &[PodSlot],
 ) -> Option<String> {
     let is_own_pod = |pod: &str| slots.iter().any(|slot| slot.pod == pod);
@@ -127,7 +130,8 @@ pub(super) fn run_as_source(spec: &mut Value, source: &FromVolume, observed: &So
     let container = &mut spec["containers"][0];
     backup_pods::push(&mut container["args"], json!("--group-writable"));
     let context = &mut container["securityContext"];
-    (context["runAsUser"], context["runAsNonRoot"]) = (json!(user), json!(user != 0));
+    context["runAsUser"] = json!(user);
+    context["runAsNonRoot"] = json!(user != 0);
     if !has_group && context["runAsGroup"].is_null() {
         context["runAsGroup"] = json!(USER_ID);
     }

@@ -68,7 +68,7 @@ pub fn members(
         }
     }
     // A voter that is down and has lost its volume is still in the leader's configuration.
-    let unassigned = voters.iter().filter(|id| !known.values().any(|it| it == *id));
+    let unassigned = voters.iter().filter(|id| !known.values().any(|known_id| known_id == *id));
     let unassigned: Vec<ServerId> = unassigned.copied().collect();
     let pods = set_pods.iter().filter(|pod| !known.contains_key(*pod)).cloned();
     // Such a voter may have lost its StatefulSet too. Then it gets a vacant slot from the spec.
@@ -119,7 +119,8 @@ pub fn former(desired: &Desired, ensemble: &Ensemble, inventory: &Inventory) -> 
         if ensemble.member_in(pod).is_some() {
             return None;
         }
-        let (id, zone) = (ServerId(volume.member_id?), names::zone(&desired.name, pod)?);
+        let id = ServerId(volume.member_id?);
+        let zone = names::zone(&desired.name, pod)?;
         Some(Member::new(id, pod.to_owned(), zone))
     });
     left.collect()

@@ -28,7 +28,8 @@ use crate::stored::members_json::{MemberTable, SiteRecord};
 /// # Errors
 /// Returns what the site waits for before it can decide.
 pub fn joins(desired: &Desired, inventory: &Inventory, has_data: bool) -> Result<bool, Wait> {
-    let (name, sites) = (&desired.name, &desired.sites);
+    let name = &desired.name;
+    let sites = &desired.sites;
     let Some(local) = sites.local() else { return Ok(has_data) };
     let report =
         |member: &Member| inventory.outside.reports.get(&member.address.as_ref()?.client());
@@ -66,7 +67,8 @@ pub fn joins(desired: &Desired, inventory: &Inventory, has_data: bool) -> Result
             Some(Err(error)) => &error.to_string(),
             None => "its site is Lost",
         };
-        let (site, address) = (member.zone.unwrap_or_default(), member.address);
+        let site = member.zone.unwrap_or_default();
+        let address = member.address;
         return Err(waiting(format!(
             "This site starts when it finds the ensemble, or only empty servers in all other \
              sites. Waiting for server {} of site {site} at {}: {detail}.",
@@ -105,8 +107,10 @@ pub fn with_addresses(desired: &Desired, inventory: &Inventory, known: Vec<Membe
     let voters = current_list(inventory).map(|list| &list.voters);
     let is_needed = |member: &Member| {
         let address = member.peer_address(&desired.name, &desired.namespace);
-        known.iter().any(|it| it.pod == member.pod)
-            || voters.and_then(|it| it.get(&member.id)).is_some_and(|it| it.contains(&address))
+        known.iter().any(|other| other.pod == member.pod)
+            || voters
+                .and_then(|lines| lines.get(&member.id))
+                .is_some_and(|line| line.contains(&address))
     };
     let own = site_layout::members(&desired.name, local, IDS_PER_SITE).filter(is_needed);
     let others = known.iter().filter(|member| member.zone.as_ref() != Some(&local.name));
@@ -129,7 +133,9 @@ pub fn earlier_voters(
         return Vec::new();
     }
     let mut voters = with_addresses(desired, inventory, Vec::new());
-    voters.retain(|voter| table.members.iter().all(|it| it.id != voter.id && it.pod != voter.pod));
+    voters.retain(|voter| {
+        table.members.iter().all(|member| member.id != voter.id && member.pod != voter.pod)
+    });
     voters
 }
 
@@ -149,21 +155,23 @@ pub fn complete_table(
     }
     let recorded = table.configuration.as_ref();
     let reported = current_list(inventory);
-    let reported = reported.filter(|list| recorded.is_none_or(|it| it.version <= list.version));
-    let list = match (reported, recorded) {
-        _ if !joins => MemberList::default(),
-        (Some(list), _) => list.clone(),
-        (None, Some(Configuration { version, voters })) => {
-            let line = |id: &ServerId| {
-                let own = table.members.iter().find(|member| member.id == *id).cloned();
-                let member = own.or_else(|| desired.sites.member(&desired.name, *id));
-                let unknown = || Refusal(format!("voter {id} belongs to no site in the spec"));
-                Ok((*id, config_map::voter(desired, &member.ok_or_else(unknown)?)))
-            };
-            let voters = voters.iter().map(line).collect::<Result<_, Refusal>>()?;
-            MemberList { version: *version, voters, ..MemberList::default() }
-        }
-        (None, None) => primary_voters(desired),
+    let reported =
+        reported.filter(|list| recorded.is_none_or(|stored| stored.version <= list.version));
+    let list = if !joins {
+        MemberList::default()
+    } else if let Some(list) = reported {
+        list.clone()
+    } else if let Some(Configuration { version, voters }) = recorded {
+        let line = |id: &ServerId| {
+            let own = table.members.iter().find(|member| member.id == *id).cloned();
+            let member = own.or_else(|| desired.sites.member(&desired.name, *id));
+            let unknown = || Refusal(format!("voter {id} belongs to no site in the spec"));
+            Ok((*id, config_map::voter(desired, &member.ok_or_else(unknown)?)))
+        };
+        let voters = voters.iter().map(line).collect::<Result<_, Refusal>>()?;
+        MemberList { version: *version, voters, ..MemberList::default() }
+    } else {
+        primary_voters(desired)
     };
     if !list.voters.is_empty() {
         table.configuration = Some(Configuration { version: list.version, voters: list.ids() });
@@ -178,7 +186,7 @@ pub fn complete_table(
 pub fn is_waiting(table: &MemberTable, inventory: &Inventory) -> bool {
     let mut records = inventory.bootstrap.iter().flatten();
     table.site.is_some()
-        && table.configuration.as_ref().is_none_or(|it| it.version == 0)
+        && table.configuration.as_ref().is_none_or(|stored| stored.version == 0)
         && records.all(|record| record.permission == BootstrapPermission::Closed)
         && !inventory.recorded.bootstrapped
 }
@@ -187,19 +195,20 @@ pub fn is_waiting(table: &MemberTable, inventory: &Inventory) -> bool {
 /// made a waiting site the primary site.
 pub fn has_other_addresses(desired: &Desired, table: &MemberTable, is_waiting: bool) -> bool {
     let primary = remote_lines(desired, &table.members, &primary_voters(desired));
-    let mut sites = table.site.iter().filter(|_| is_waiting);
+    let has_other_voters = |site: &SiteRecord| !site.remote.iter().eq(primary.voters.values());
+    let is_primary = desired.sites.own == desired.sites.primary;
     moved_member(desired, table).is_some()
-        || is_waiting && desired.sites.own == desired.sites.primary
-        || sites.any(|site| !site.remote.iter().eq(primary.voters.values()))
+        || (is_waiting && (is_primary || table.site.iter().any(has_other_voters)))
 }
 
 /// Returns a member of this site to which the spec gives another id, host or port.
 fn moved_member<'a>(desired: &Desired, table: &'a MemberTable) -> Option<&'a Member> {
     let local = desired.sites.local()?;
-    let address = |member: &Member| (member.id, member.address.as_ref().map(|it| it.client()));
+    let address =
+        |member: &Member| (member.id, member.address.as_ref().map(|address| address.client()));
     table.members.iter().filter(|member| member.is_of_site()).find(|member| {
         let mut wanted = site_layout::members(&desired.name, local, IDS_PER_SITE);
-        !wanted.any(|it| it.pod == member.pod && address(&it) == address(member))
+        !wanted.any(|other| other.pod == member.pod && address(&other) == address(member))
     })
 }
 
@@ -233,9 +242,9 @@ fn conflict(desired: &Desired, table: &MemberTable) -> Option<String> {
     let is_exposed = table.members.iter().any(Member::is_of_site);
     let is_renamed = |member: &&Member| {
         member.is_of_site() != sites.are_set()
-            && desired.counts.iter().any(|it| it.name == member.zone)
+            && desired.counts.iter().any(|count| count.name == member.zone)
     };
-    if let Some(insecurity) = sites.insecurity.filter(|_| is_exposed) {
+    if is_exposed && let Some(insecurity) = sites.insecurity {
         return Some(format!("servers of a site still run, and {insecurity}"));
     }
     if let Some(member) = table.members.iter().find(is_renamed) {
@@ -244,9 +253,8 @@ fn conflict(desired: &Desired, table: &MemberTable) -> Option<String> {
     if !sites.are_set() {
         return has_remote.then(|| "other sites still have voters; drain them first".to_owned());
     }
-    if table.standby.as_ref().is_some_and(|it| it.belongs_to_source())
-        || !table.observers.is_empty()
-    {
+    let is_standby = table.standby.as_ref().is_some_and(|standby| standby.belongs_to_source());
+    if is_standby || !table.observers.is_empty() {
         return Some("a standby or an ensemble with observer pools cannot have sites".to_owned());
     }
     if sites.own != sites.primary && table.members.iter().any(|member| !member.is_of_site()) {
@@ -269,7 +277,8 @@ fn taken_id(desired: &Desired, inventory: &Inventory) -> Option<String> {
     let remote: BTreeSet<ServerId> = remote_list(desired, members, inventory).ids();
     let is_taken = |wanted: &Member| {
         let mut known = members.iter().chain(table.iter().flat_map(|table| &table.former));
-        remote.contains(&wanted.id) || known.any(|it| it.id == wanted.id && it.pod != wanted.pod)
+        remote.contains(&wanted.id)
+            || known.any(|other| other.id == wanted.id && other.pod != wanted.pod)
     };
     let id = site_layout::members(&desired.name, local, local.voters).find(is_taken)?.id;
     Some(format!("another server has the id {id}; choose another firstServerId for this site"))

@@ -43,7 +43,8 @@ pub fn rebuild(desired: &Desired, source: SourceEnsemble, inventory: &Inventory)
         || reports().any(is_independent)
     {
         let is_pending = reports().any(|report| report.standby.is_some())
-            || rebuild_members::configuration(inventory).is_some_and(|it| it.is_recovery());
+            || rebuild_members::configuration(inventory)
+                .is_some_and(|configuration| configuration.is_recovery());
         standby.directive = if is_pending { Directive::Promote } else { Directive::Done };
     }
     standby

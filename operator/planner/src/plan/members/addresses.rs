@@ -39,8 +39,8 @@ pub fn plan(
     let is_too_old = reports.any(|report| report.members.is_none());
     // A rollout that waits may turn on TLS or authentication, so the first address waits with it.
     let is_exposed = context.servers.iter().any(|server| server.member.address.is_some());
-    let is_at_rest =
-        rollout.phase == Phase::Complete || rollout.phase == Phase::WaitingForWindow && is_exposed;
+    let is_at_rest = rollout.phase == Phase::Complete
+        || (rollout.phase == Phase::WaitingForWindow && is_exposed);
     let is_rolled_out = is_at_rest && context.view.leader_view().is_some();
     if is_too_old && is_rolled_out && context.desired.services.per_server.is_some() {
         let message =
@@ -51,9 +51,12 @@ pub fn plan(
     for server in context.servers {
         let Member { id, address, .. } = &server.member;
         let wanted = wanted(context, &server.member);
-        if wanted != *address && (address.is_some() || is_rolled_out && !is_too_old) {
+        let may_change = address.is_some() || (is_rolled_out && !is_too_old);
+        if wanted != *address && may_change {
             changes.insert(*id, wanted);
-        } else if let Some(detail) = unreachable(context, server).filter(|_| server.has_vote) {
+        } else if server.has_vote
+            && let Some(detail) = unreachable(context, server)
+        {
             builder.wait(Reason::AddressUnreachable, detail);
         }
     }
@@ -69,38 +72,46 @@ fn wanted(context: &PlanContext<'_>, member: &Member) -> Option<Address> {
     let address = Address::new(services, &member.pod, member.id, Usage::Clients);
     let is_verified = member.address.as_ref() == Some(&address)
         || context.inventory.outside.connections.get(&address.client()) == Some(&Ok(()))
-        || desired.unchecked.contains(UNCHECKED) && member.address.is_some();
+        || (desired.unchecked.contains(UNCHECKED) && member.address.is_some());
     Some(if is_verified { address } else { Address { usage: Usage::Unverified, ..address } })
 }
 
 /// Returns a message if `server` has an outside address that the operator has yet to reach.
 pub fn unreachable(context: &PlanContext<'_>, server: &Server) -> Option<String> {
-    let (address, outside) = (server.member.address.as_ref()?, &context.inventory.outside);
-    let (id, mut at) = (server.member.id, address.client());
-    let (detail, advice) = match (address.usage, outside.reports.get(&at)) {
-        (Usage::Unverified, _) => (
-            outside.connections.get(&at).and_then(|result| result.clone().err()),
-            format!(
-                " To advertise it anyway, add {UNCHECKED} to the annotation {UNCHECKED_ANNOTATION}."
-            ),
-        ),
-        (Usage::Clients, _) => return None,
-        _ if server.has_vote => return None,
-        (_, Some(Ok(report))) if report.id != id => {
-            (Some(ObserveError::Invalid(format!("server {} responds", report.id))), String::new())
+    let address = server.member.address.as_ref()?;
+    let outside = &context.inventory.outside;
+    let id = server.member.id;
+    let message = |at: &str, error: Option<ObserveError>| {
+        let detail = error.map(|error| format!(": {error}")).unwrap_or_default();
+        format!("The operator has not reached server {id} at {at} yet{detail}.")
+    };
+    let connection_error = |at: &String| outside.connections.get(at)?.clone().err();
+    let client = address.client();
+    if address.usage == Usage::Unverified {
+        return Some(format!(
+            "{} To advertise it anyway, add {UNCHECKED} to the annotation {UNCHECKED_ANNOTATION}.",
+            message(&client, connection_error(&client))
+        ));
+    }
+    if address.usage == Usage::Clients || server.has_vote {
+        return None;
+    }
+    match outside.reports.get(&client) {
+        Some(Ok(report)) if report.id != id => {
+            let error = ObserveError::Invalid(format!("server {} responds", report.id));
+            Some(message(&client, Some(error)))
         }
         // A server is up only if the other sites that have checked its ports reach them.
-        _ if outside.probes.contains_key(&at) => return None,
+        _ if outside.probes.contains_key(&client) => None,
         // A joining server only dials out. Closed peer ports would show in the next election.
-        (_, Some(Ok(_))) => {
+        Some(Ok(_)) => {
             let is_open = |at: &String| outside.connections.get(at) == Some(&Ok(()));
-            at = address.peers().into_iter().find(|at| !is_open(at))?;
-            (outside.connections.get(&at).and_then(|result| result.clone().err()), String::new())
+            let closed = address.peers().into_iter().find(|at| !is_open(at))?;
+            Some(message(&closed, connection_error(&closed)))
         }
-        (_, report) => (report.and_then(|result| result.clone().err()), String::new()),
-    };
-    let detail = detail.map(|detail| format!(": {detail}")).unwrap_or_default();
-    Some(format!("The operator has not reached server {id} at {at} yet{detail}.{advice}"))
+        Some(Err(error)) => Some(message(&client, Some(error.clone()))),
+        None => Some(message(&client, None)),
+    }
 }
 
 /// Whether the leader's configuration has no outside client address for the server `id`.
@@ -138,14 +149,15 @@ pub fn advertise(context: &PlanContext<'_>) -> Option<Step> {
     let report = context.all_servers().find(|it| it.member.id == *leader)?.report.as_ref()?;
     let committed = report.members.as_ref().filter(|list| list.version == *version)?;
     let voters = context.servers.iter().filter(|server| server.has_vote);
-    let is_unverified =
-        |it: &Server| it.member.address.iter().any(|it| it.usage == Usage::Unverified);
+    let is_unverified = |server: &Server| {
+        server.member.address.iter().any(|address| address.usage == Usage::Unverified)
+    };
     if voters.clone().any(is_unverified) || *context.membership != Membership::InSync {
         return None;
     }
     let lines: Vec<String> =
         voters.map(|it| config_map::voter(context.desired, &it.member)).collect();
-    if lines.iter().all(|line| committed.voters.values().any(|it| it == line)) {
+    if lines.iter().all(|line| committed.voters.values().any(|known| known == line)) {
         return None;
     }
     Some(Step::Reconfigure(Reconfiguration {

@@ -41,8 +41,9 @@ pub fn plan(
 /// in effect.
 pub fn already_in_effect(context: &PlanContext<'_>) -> StartupDirectives {
     let is_in_effect = |fence: &Fence| {
-        let is_applied =
-            |it: &Server| it.is_fenced() || (fence.stale_pod_uid.is_none() && !participates(it));
+        let is_applied = |server: &Server| {
+            server.is_fenced() || (fence.stale_pod_uid.is_none() && !participates(server))
+        };
         context.server(fence.server).is_some_and(is_applied)
     };
     let fence = context.directives().fence.filter(is_in_effect);
@@ -53,9 +54,10 @@ pub fn already_in_effect(context: &PlanContext<'_>) -> StartupDirectives {
 pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState) -> Option<Step> {
     let directives = context.directives();
     context.servers.iter().find_map(|server| {
-        let (id, pod) = (Some(server.member.id), server.live_pod()?);
+        let id = Some(server.member.id);
+        let pod = server.live_pod()?;
         let predates_fence =
-            directives.fence.iter().any(|it| it.stale_pod_uid.as_ref() == Some(&pod.uid));
+            directives.fence.iter().any(|fence| fence.stale_pod_uid.as_ref() == Some(&pod.uid));
         let is_lifted = server.is_fenced() && directives.fenced() != id;
         let detail = if is_lifted {
             "its fence was lifted"
@@ -87,22 +89,25 @@ fn participates(server: &Server) -> bool {
 /// Returns the fence directive, if any, and reports the state of fencing.
 fn fence(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Fence> {
     let pod = context.desired.fenced.as_ref();
-    for unfenced in
-        context.servers.iter().filter(|it| it.is_fenced() && Some(&it.member.pod) != pod)
-    {
-        let (reason, what) =
-            match context.desired.mode == Mode::Paused && fence_blocks_quorum(context) {
-                true => (
-                    Reason::FenceInTheWay,
-                    "is still fenced, and the other voters have no quorum without it. Unset \
-                     spec.maintenance.paused so that the operator can lift the fence",
-                ),
-                false => (Reason::MemberDown, "is being unfenced"),
-            };
-        builder.wait(reason, format!("{} {what}.", display_name(unfenced)));
+    let lifted = context
+        .servers
+        .iter()
+        .filter(|server| server.is_fenced() && Some(&server.member.pod) != pod);
+    for server in lifted {
+        let name = display_name(server);
+        if context.desired.mode == Mode::Paused && fence_blocks_quorum(context) {
+            let message = format!(
+                "{name} is still fenced, and the other voters have no quorum without it. Unset \
+                 spec.maintenance.paused so that the operator can lift the fence."
+            );
+            builder.wait(Reason::FenceInTheWay, message);
+        } else {
+            builder.wait(Reason::MemberDown, format!("{name} is being unfenced."));
+        }
     }
     // The operator of another site fences its own servers.
-    let pod = pod.filter(|pod| context.sites.voters.iter().all(|it| it.member.pod != **pod))?;
+    let pod =
+        pod.filter(|pod| context.sites.voters.iter().all(|voter| voter.member.pod != **pod))?;
     let Some(server) = context.servers.iter().find(|server| server.member.pod == *pod) else {
         let pods: Vec<&str> = context.servers.iter().map(|it| it.member.pod.as_str()).collect();
         let pods = pods.join(", ");
@@ -112,54 +117,66 @@ fn fence(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Fence> 
         builder.wait(Reason::InvalidSpec, message);
         return None;
     };
-    let (fence, reason, what) = fence_for(context, server);
-    builder.wait(reason, format!("{} {what}.", display_name(server)));
-    fence
+    fence_for(context, server, builder)
 }
 
-/// Returns the directive for the server in `spec.maintenance.fenced`, with the reason and the
-/// predicate of the message to report.
-fn fence_for(context: &PlanContext<'_>, server: &Server) -> (Option<Fence>, Reason, String) {
+/// Returns the directive for the server in `spec.maintenance.fenced`, and reports its state.
+///
+/// A fence is first *pending*: `stale_pod_uid` names the pod that started without it. The fence is
+/// *confirmed* once it is in effect, and the quorum is not checked again after that.
+fn fence_for(
+    context: &PlanContext<'_>,
+    server: &Server,
+    builder: &mut PlanBuilder,
+) -> Option<Fence> {
     let id = server.member.id;
+    let mut report = |reason: Reason, predicate: &str| {
+        builder.wait(reason, format!("{} {predicate}.", display_name(server)));
+    };
     let is_in_effect = already_in_effect(context).fenced() == Some(id);
-    if let Some(detail) = fence_blocker(context, server).filter(|_| !is_in_effect) {
-        return (None, Reason::Fencing, format!("is not fenced yet: {detail}"));
+    if !is_in_effect && let Some(detail) = fence_blocker(context, server) {
+        report(Reason::Fencing, &format!("is not fenced yet: {detail}"));
+        return None;
     }
     if is_in_effect || server.is_fenced() {
-        let (reason, what) = match fence_blocks_quorum(context) {
-            true => (
+        if fence_blocks_quorum(context) {
+            report(
                 Reason::FenceInTheWay,
                 "is fenced, and the other voters have no quorum without it. Unset \
                  spec.maintenance.fenced, unless they are about to recover",
-            ),
-            false => (
+            );
+        } else {
+            report(
                 Reason::Fenced,
                 "is fenced. It does not participate or touch its volume until \
                  spec.maintenance.fenced is unset",
-            ),
-        };
-        return (Some(Fence::confirmed(id)), reason, what.to_owned());
+            );
+        }
+        return Some(Fence::confirmed(id));
     }
-    let pod = server.pod.as_ref().map(|pod| pod.uid.clone()).unwrap_or_default();
-    let persisted =
-        context.directives().fence.filter(|it| it.server == id).and_then(|it| it.stale_pod_uid);
-    let (reason, what) = match &persisted {
-        Some(stale_uid) if *stale_uid != pod && participates(server) => (
+    let pod_uid = server.pod.as_ref().map(|pod| pod.uid.clone()).unwrap_or_default();
+    let pending = context.directives().fence.filter(|fence| fence.server == id);
+    let stale_pod_uid = pending.and_then(|fence| fence.stale_pod_uid);
+    let has_restarted = stale_pod_uid.as_ref().is_some_and(|stale| *stale != pod_uid);
+    if has_restarted && participates(server) {
+        report(
             Reason::FenceInTheWay,
             "still participates after a restart that should have fenced it. Its image may not \
              support fencing. Unset spec.maintenance.fenced, then set it again to retry",
-        ),
-        Some(_) | None => (Reason::Fencing, "is being fenced"),
-    };
-    (Some(Fence { server: id, stale_pod_uid: persisted.or(Some(pod)) }), reason, what.to_owned())
+        );
+    } else {
+        report(Reason::Fencing, "is being fenced");
+    }
+    Some(Fence { server: id, stale_pod_uid: stale_pod_uid.or(Some(pod_uid)) })
 }
 
 /// Whether the unfenced voters have had no quorum for longer than an election or a start takes.
 fn fence_blocks_quorum(context: &PlanContext<'_>) -> bool {
     let was_reported = context.inventory.has_condition_reason(Reason::FenceInTheWay);
-    let has_lasted = |it: &Server| {
-        let is_ready = it.live_pod().is_some_and(|pod| matches!(pod.ready, Readiness::Since(_)));
-        !is_ready && timing::seconds_in_state(context, it) >= STUCK_SECONDS
+    let has_lasted = |server: &Server| {
+        let is_ready =
+            server.live_pod().is_some_and(|pod| matches!(pod.ready, Readiness::Since(_)));
+        !is_ready && timing::seconds_in_state(context, server) >= STUCK_SECONDS
     };
     let mut others = context.servers.iter().filter(|it| it.has_vote && !it.is_fenced());
     matches!(context.view, QuorumView::NoQuorum { .. }) && (was_reported || others.any(has_lasted))
@@ -177,12 +194,16 @@ fn fence_blocker(context: &PlanContext<'_>, server: &Server) -> Option<String> {
     if let Err(shortfall) = majority::check_stop(context.view, &[id]) {
         return Some(shortfall.to_string());
     }
-    if !site_gate::has_turn(context) && leader_view.synced.contains(&id) {
+    // The remaining checks matter only if the quorum loses a voter that is in sync.
+    if !leader_view.synced.contains(&id) {
+        return None;
+    }
+    if !site_gate::has_turn(context) {
         let lock = "this site has yet to take the restart lock";
         return Some(site_gate::restart_blocker(context).unwrap_or(lock.to_owned()));
     }
-    let mut others = context.servers.iter().filter(|it| it.has_vote && it.member.id != id);
-    let down = others.find(|other| !other.is_up()).filter(|_| leader_view.synced.contains(&id))?;
+    let mut others = context.servers.iter().filter(|other| other.has_vote && other.member.id != id);
+    let down = others.find(|other| !other.is_up())?;
     Some(format!("server {} is not up, and only one voter may be down at a time", down.member.id))
 }
 

@@ -108,13 +108,9 @@ fn plan_preferred(
     builder: &mut PlanBuilder,
 ) {
     let Policy { field, disruption, stable_period, backoff_seconds_min } = policy;
-    let (Some(stored), Some(leader), Some(next)) = (
-        context.inventory.members(),
-        context.leader(leader_view),
-        transfer_target(context, leader_view),
-    ) else {
-        return;
-    };
+    let Some(stored) = context.inventory.members() else { return };
+    let Some(leader) = context.leader(leader_view) else { return };
+    let Some(next) = transfer_target(context, leader_view) else { return };
     let pod = &next.member.pod;
     let transfer = format!("Leadership transfer from {} to {pod} ({field})", leader.pod);
     let permit = match rollout.gate(context).permit(disruption, next) {
@@ -125,12 +121,14 @@ fn plan_preferred(
             return builder.wait(window.unwrap_or(Reason::LeaderElsewhere), message);
         }
     };
-    let moved = stored.table.leader_moved.as_ref();
-    let recent = moved.map(|moved| (moved, context.now.duration_since(moved.at.0).as_secs()));
+    let seconds_ago = |moved: &LeaderMoved| context.now.duration_since(moved.at.0).as_secs();
     // Ignore a timestamp in the future: the clock was set back.
-    let recent = recent.filter(|(_, ago)| (0..BACKOFF_SECONDS_MAX).contains(ago));
-    if let Some((moved, ago)) = recent.filter(|(moved, ago)| *ago < moved.pause_seconds) {
-        let left = Duration::from_secs((moved.pause_seconds - ago).unsigned_abs());
+    let is_recent = |moved: &&LeaderMoved| (0..BACKOFF_SECONDS_MAX).contains(&seconds_ago(moved));
+    let recent = stored.table.leader_moved.as_ref().filter(is_recent);
+    if let Some(moved) = recent
+        && seconds_ago(moved) < moved.pause_seconds
+    {
+        let left = Duration::from_secs((moved.pause_seconds - seconds_ago(moved)).unsigned_abs());
         let message = format!(
             "{transfer} is postponed: a transfer was already attempted at {}, and the leader is \
              not in a preferred zone. Retrying {} minutes after that attempt.",
@@ -139,15 +137,15 @@ fn plan_preferred(
         );
         return builder.wait_until(left, Reason::LeaderElsewhere, message);
     }
-    if let Some(left) = stable_period.checked_sub(context.agreed_for).filter(|left| !left.is_zero())
-    {
+    let left = stable_period.saturating_sub(context.agreed_for);
+    if !left.is_zero() {
         let message = format!(
             "{transfer} starts once the voters have been stable for {} s.",
             stable_period.as_secs()
         );
         return builder.wait_until(left, Reason::LeaderElsewhere, message);
     }
-    let pause_seconds = recent.map_or(backoff_seconds_min, |(moved, _)| {
+    let pause_seconds = recent.map_or(backoff_seconds_min, |moved| {
         moved.pause_seconds.saturating_mul(2).clamp(backoff_seconds_min, BACKOFF_SECONDS_MAX)
     });
     // Record the attempt first, so that an operator that crashes in between does not repeat the

@@ -53,13 +53,15 @@ pub fn plan(
     updates: StateUpdates,
     builder: &mut PlanBuilder,
 ) {
-    let (inventory, leader_view) = (context.inventory, context.view.leader_view());
+    let inventory = context.inventory;
+    let leader_view = context.view.leader_view();
     let Some(stored) = inventory.members() else { return };
     let mut table = stored.table.clone();
     let mut purposes = record_members(&mut table, &updates.members);
     purposes.extend(record_addresses(context.desired, &mut table, updates.addresses));
     purposes.extend(record_directives(&mut table, updates.directives));
-    if !std::mem::replace(&mut table.checks_volumes, true) {
+    if !table.checks_volumes {
+        table.checks_volumes = true;
         purposes.push("tell the servers to check for restored volumes".to_owned());
     }
     purposes.extend(record_volume_answers(context, &mut table));
@@ -128,15 +130,14 @@ fn record_volume_answers(context: &PlanContext<'_>, table: &mut MemberTable) -> 
     let answers = volume_copies::answers(context, &table.volume_answers);
     let before = std::mem::replace(&mut table.volume_answers, answers);
     let new = table.volume_answers.iter().filter(|it| !before.contains(it));
-    let describe = |it: &VolumeAnswer| {
-        format!("record the volume of server {} as {}", it.server, it.kind.as_str())
+    let describe = |answer: &VolumeAnswer| {
+        format!("record the volume of server {} as {}", answer.server, answer.kind.as_str())
     };
-    match Vec::from_iter(new.map(describe)) {
-        none if none.is_empty() && before != table.volume_answers => {
-            vec!["record that the check of a volume is over".to_owned()]
-        }
-        purposes => purposes,
+    let mut purposes = Vec::from_iter(new.map(describe));
+    if purposes.is_empty() && before != table.volume_answers {
+        purposes.push("record that the check of a volume is over".to_owned());
     }
+    purposes
 }
 
 /// Records the next state of a standby. Returns a description of the change.
@@ -162,7 +163,7 @@ fn record_quorum(
         purposes.push("record the voters".to_owned());
     }
     let is_current = table.configuration.iter().any(|it| it.version == leader_view.version);
-    if let Some(site) = table.site.as_mut().filter(|_| is_current) {
+    if is_current && let Some(site) = &mut table.site {
         site.remote.clone_from(&context.sites.lines);
     }
     let volumes = record_volumes(table, leader_view, context.inventory);
@@ -198,7 +199,7 @@ fn record_members(table: &mut MemberTable, changes: &MemberUpdates) -> Vec<Strin
     let mut purposes = Vec::new();
     let ids = |members: &[Member]| members.iter().map(|member| member.id).collect();
     if !changes.added.is_empty() {
-        table.former.retain(|it| changes.added.iter().all(|member| member.pod != it.pod));
+        table.former.retain(|former| changes.added.iter().all(|member| member.pod != former.pod));
         table.members.extend(changes.added.iter().cloned());
         table.members.sort_by_key(|member| member.id);
         purposes.push(format!("add {}", list_servers(&ids(&changes.added))));
@@ -253,9 +254,8 @@ fn record_directives(table: &mut MemberTable, directives: StartupDirectives) -> 
 /// Cancels a recovery if the other voters have regained a quorum under an earlier configuration.
 /// Otherwise the survivor would start as the only voter at its next restart, however much later.
 fn withdraw_recovery(table: &mut MemberTable, leader_view: &LeaderView) -> bool {
-    let (Some(recovered), Some(alone)) = (&mut table.recovered, &mut table.configuration) else {
-        return false;
-    };
+    let Some(recovered) = &mut table.recovered else { return false };
+    let Some(alone) = &mut table.configuration else { return false };
     // Servers are given the version minus one: see `config_map::dynamic_config`.
     let is_obsolete = recovered.survivor.is_some_and(|survivor| alone.voters == [survivor].into())
         && leader_view.voters != alone.voters
@@ -273,7 +273,8 @@ fn record_configuration(table: &mut MemberTable, leader_view: &LeaderView) -> bo
     let persisted = table.configuration.as_ref().map_or(0, |persisted| persisted.version);
     let is_new = leader_view.version > persisted;
     if is_new {
-        let (version, voters) = (leader_view.version, leader_view.voters.clone());
+        let version = leader_view.version;
+        let voters = leader_view.voters.clone();
         table.configuration = Some(Configuration { version, voters });
     }
     is_new

@@ -137,8 +137,8 @@ pub fn plan(
                 builder.wait(Reason::Promoting, message);
                 return None;
             }
-            let chosen = choose(context, standby).map_err(|detail| refuse(detail, builder)).ok()?;
-            let transition = promote(context, standby, chosen);
+            let first = choose(context, standby).map_err(|detail| refuse(detail, builder)).ok()?;
+            let transition = promote(context, standby, &first);
             let configuration = transition.configuration.as_ref();
             builder.steps.extend(record_on_claims(context, standby.attempt, configuration));
             report_first_voter(&transition.standby, builder);
@@ -219,14 +219,14 @@ fn check_source(context: &PlanContext<'_>, standby: &Standby) -> Result<(), Refu
             view.describe()
         )));
     }
-    match view.is_stopped() {
-        true => Ok(()),
-        false => Err(Refusal(format!(
+    if !view.is_stopped() {
+        return Err(Refusal(format!(
             "the source may still have a quorum ({}). If you are sure that its servers are \
              stopped and stay stopped, set {FIELD}.force",
             view.describe()
-        ))),
+        )));
     }
+    Ok(())
 }
 
 /// Fails if detaching would not lead to a promotion, so that the servers keep looking for the
@@ -240,7 +240,10 @@ fn check_servers(context: &PlanContext<'_>) -> Result<(), Refusal> {
         )));
     }
     let may_have_data = |server: &Server| server.standby().is_some() && !server.is_empty();
-    context.servers.iter().any(may_have_data).then_some(()).ok_or_else(no_data)
+    if !context.servers.iter().any(may_have_data) {
+        return Err(no_data());
+    }
+    Ok(())
 }
 
 fn no_data() -> Refusal {
@@ -271,34 +274,40 @@ fn waiting_for_histories(context: &PlanContext<'_>, standby: &Standby) -> Option
         .then(|| format!("Waiting for these pods to detach from the source: {missing}."))
 }
 
-/// Returns the server with the greatest history.
-fn choose<'a>(
-    context: &PlanContext<'a>,
-    standby: &Standby,
-) -> Result<(&'a Server, History), Refusal> {
-    let history = |server: &Server| final_report(server, standby)?.history;
-    let histories = context.servers.iter().filter_map(|it| Some((it, history(it)?)));
-    let rank = |(server, history): &(&Server, History)| {
-        (*history, context.deleted_volume_warning(server).is_none(), Reverse(server.member.id))
-    };
-    let chosen = histories.max_by_key(rank).ok_or_else(no_data)?;
-    // The volume is recorded once the server has followed the source, and so has served clients.
-    let has_lost_data = |it: &&Server| it.member.volume_uid.is_some() && history(it).is_none();
-    match pods(context.servers.iter().filter(has_lost_data)) {
-        lost if lost.is_empty() || is_forced(context) => Ok(chosen),
-        lost => Err(Refusal(format!(
-            "the newest writes may have been on a server that has lost its data ({lost}). Start \
-             the source again until that server has synced, or set {FIELD}.force"
-        ))),
-    }
+/// A server that has detached, and so could become the first voter.
+struct Candidate<'a> {
+    server: &'a Server,
+    /// Its final history.
+    history: History,
 }
 
-fn promote(
-    context: &PlanContext<'_>,
-    standby: &Standby,
-    (server, history): (&Server, History),
-) -> Transition {
-    let (id, pod) = (server.member.id, &server.member.pod);
+/// Returns the server with the greatest history.
+fn choose<'a>(context: &PlanContext<'a>, standby: &Standby) -> Result<Candidate<'a>, Refusal> {
+    let history = |server: &Server| final_report(server, standby)?.history;
+    let candidate = |server: &'a Server| Some(Candidate { server, history: history(server)? });
+    let rank = |candidate: &Candidate<'_>| {
+        let keeps_volumes = context.deleted_volume_warning(candidate.server).is_none();
+        (candidate.history, keeps_volumes, Reverse(candidate.server.member.id))
+    };
+    let candidates = context.servers.iter().filter_map(candidate);
+    let chosen = candidates.max_by_key(rank).ok_or_else(no_data)?;
+    // The volume is recorded once the server has followed the source, and so has served clients.
+    let has_lost_data =
+        |server: &&Server| server.member.volume_uid.is_some() && history(server).is_none();
+    let lost = pods(context.servers.iter().filter(has_lost_data));
+    if !lost.is_empty() && !is_forced(context) {
+        return Err(Refusal(format!(
+            "the newest writes may have been on a server that has lost its data ({lost}). Start \
+             the source again until that server has synced, or set {FIELD}.force"
+        )));
+    }
+    Ok(chosen)
+}
+
+fn promote(context: &PlanContext<'_>, standby: &Standby, first: &Candidate<'_>) -> Transition {
+    let Candidate { server, history } = *first;
+    let id = server.member.id;
+    let pod = &server.member.pod;
     let epochs = context.servers.iter().filter_map(|it| Some(it.standby()?.accepted_epoch));
     let version = recovery::unused_epoch(context, epochs.chain([history.epoch])) << 32;
     let promoted = Some(Promoted { pod: pod.clone(), zxid: history.zxid });
@@ -321,7 +330,7 @@ fn record_on_claims(
         let wanted = configuration.filter(|configuration| configuration.voters.contains(id));
         let volume = context.inventory.group.volume_of(pod);
         let volume = volume.filter(|volume| volume.voters.as_ref() != wanted)?;
-        let voters = wanted.map(|it| json!(it).to_string());
+        let voters = wanted.map(|configuration| json!(configuration).to_string());
         let patch = json!({ "metadata": {
             "uid": volume.uid,
             "resourceVersion": volume.resource_version,
@@ -373,6 +382,8 @@ pub fn refresh_volumes(context: &PlanContext<'_>, standby: &Standby) -> Vec<Step
     };
     let subject = format!("{:?}-{}", standby.directive, standby.attempt);
     let annotate = |server| refresh_member_list(context, server, &subject);
-    let servers = context.servers.iter().filter(|_| is_recent(context, standby));
-    servers.filter(is_behind).filter_map(annotate).collect()
+    if !is_recent(context, standby) {
+        return Vec::new();
+    }
+    context.servers.iter().filter(is_behind).filter_map(annotate).collect()
 }

@@ -65,13 +65,23 @@ pub fn plan(
     rollout: &RolloutState,
     builder: &mut PlanBuilder,
 ) -> MemberUpdates {
+    if let Membership::Changing(change) = context.membership
+        && let Some(stored) = context.inventory.members()
+    {
+        return plan_change(context, rollout, change, &stored.table, builder);
+    }
+    builder.steps.extend(addresses::advertise(context));
+    MemberUpdates::default()
+}
+
+fn plan_change(
+    context: &PlanContext<'_>,
+    rollout: &RolloutState,
+    change: &Change,
+    table: &MemberTable,
+    builder: &mut PlanBuilder,
+) -> MemberUpdates {
     let none = MemberUpdates::default();
-    let (Membership::Changing(change), Some(stored)) =
-        (context.membership, context.inventory.members())
-    else {
-        builder.steps.extend(addresses::advertise(context));
-        return none;
-    };
     let joining = change.joining.iter().filter_map(|id| context.server(*id));
     builder.waits.extend(joining.filter_map(|server| timing::stuck_terminating(context, server)));
     let mut wait = |message: String| {
@@ -101,9 +111,9 @@ pub fn plan(
     // the only other copy of the data.
     let has_one_copy = leader_view.synced.len() == 1 && change.adds_voters();
     if !change.removable.is_empty() && !has_one_copy {
-        if let Some(server) =
-            change.removable.iter().find_map(|id| on_old_configuration(context, leader_view, *id))
-        {
+        let outdated =
+            change.removable.iter().find_map(|id| on_old_configuration(context, leader_view, *id));
+        if let Some(server) = outdated {
             wait(format!(
                 "Waiting for server {server} to receive the configuration that removes it."
             ));
@@ -115,7 +125,7 @@ pub fn plan(
         return MemberUpdates { removed: change.removable.clone(), ..none };
     }
     if !change.vacant.is_empty() {
-        match add_members(context, rollout, leader_view, &stored.table, change) {
+        match add_members(context, rollout, leader_view, table, change) {
             Ok(added) => return MemberUpdates { added, ..none },
             Err(Refusal(message)) => wait(message),
         }
@@ -139,8 +149,10 @@ fn next_reconfiguration(
     if let Some(message) = site_gate::change_blocker(context, &change.leaving) {
         return Err(Refusal(message));
     }
-    remove_observer_entries(context, leader_view, change)
-        .map_or_else(|| reconfiguration(context, leader_view, change), Ok)
+    if let Some(preparation) = remove_observer_entries(context, leader_view, change) {
+        return Ok(preparation);
+    }
+    reconfiguration(context, leader_view, change)
 }
 
 /// Whether an observer, or a PVC that it left behind, uses the pod name that a voter needs. A zone
@@ -162,9 +174,8 @@ fn add_members(
         // The PVCs show which ids are taken, and which volumes must be deleted first.
         return Err(Refusal(format!("No server can be added: failed to list the PVCs: {detail}.")));
     }
-    if let Some(pod) =
-        change.vacant.iter().map(|it| &it.pod).find(|it| is_of_pool(context, table, it))
-    {
+    let mut needed_pods = change.vacant.iter().map(|slot| &slot.pod);
+    if let Some(pod) = needed_pods.find(|pod| is_of_pool(context, table, pod)) {
         return Err(Refusal(format!(
             "The pod name {pod} is in use by an observer pool. Rename the zone, or delete the \
              pool and its PVCs."
@@ -172,10 +183,9 @@ fn add_members(
     }
     let is_secured =
         rollout.phase == Phase::Complete && context.tls.stage == context.desired.servers.tls;
-    if context.desired.sites.are_set()
-        && !table.members.iter().all(Member::is_of_site)
-        && !is_secured
-    {
+    let is_becoming_site =
+        context.desired.sites.are_set() && !table.members.iter().all(Member::is_of_site);
+    if is_becoming_site && !is_secured {
         return Err("Waiting for the rollout, before any server is reachable from outside.".into());
     }
     let mut vacant = change.vacant.clone();
@@ -190,9 +200,9 @@ fn add_members(
             return Err("Waiting for the rollout to finish.".into());
         }
     }
-    if let Some(slot) =
-        vacant.iter().find(|it| volumes::is_pending_deletion(&it.pod, context.inventory))
-    {
+    let has_old_claims =
+        |slot: &&PodSlot| volumes::is_pending_deletion(&slot.pod, context.inventory);
+    if let Some(slot) = vacant.iter().find(has_old_claims) {
         return Err(Refusal(format!(
             "Waiting for the previous PVCs of {pod} to be deleted, which requires its old pod to \
              terminate. If the node of that pod is shut down, give it the taint \
@@ -223,7 +233,7 @@ fn add_members(
 fn is_any_lost(context: &PlanContext<'_>, rollout: &RolloutState, change: &Change) -> bool {
     let is_restarted = |server: &Server| {
         let id = server.member.id;
-        let restarting = timing::restarting(context).is_some_and(|it| it.member.id == id);
+        let restarting = timing::restarting(context).is_some_and(|other| other.member.id == id);
         restarting || rollout.updated.contains(&id)
     };
     let leaving = change.leaving.union(&change.removable).filter_map(|id| context.server(*id));
@@ -236,7 +246,7 @@ fn is_any_lost(context: &PlanContext<'_>, rollout: &RolloutState, change: &Chang
 fn new_members(table: &MemberTable, inventory: &Inventory, vacant: &[PodSlot]) -> Vec<Member> {
     let mut ids = IdAllocator::new(table, inventory);
     let new_member = |PodSlot { pod, zone }: &PodSlot| {
-        let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
+        let former = table.former.iter().find(|member| member.pod == *pod).map(|former| former.id);
         let id = ids.for_voter(pod, inventory.group.ids_of(pod).chain(former))?;
         Some(Member::new(id, pod.clone(), zone.clone()))
     };
@@ -305,7 +315,8 @@ fn reconfiguration(
                 || timing::seconds_in_state(context, server) <= LOST_SECONDS)
     };
     if let Some(server) = joining.find(is_waited_for) {
-        let (id, pod) = (server.member.id, &server.member.pod);
+        let id = server.member.id;
+        let pod = &server.member.pod;
         let detail = match &server.state {
             ServerState::Down(detail) => detail.clone(),
             ServerState::Missing => "it has no pod".to_owned(),
@@ -319,20 +330,24 @@ fn reconfiguration(
         return Err(Refusal(format!("Server {id} ({pod}) is not in sync yet: {detail}.")));
     }
     let joining = change.joining.iter().filter_map(|id| context.server(*id));
-    if let Some(message) =
-        joining.filter(|it| it.is_up()).find_map(|it| addresses::unreachable(context, it))
-    {
+    let mut up = joining.filter(|server| server.is_up());
+    if let Some(message) = up.find_map(|server| addresses::unreachable(context, server)) {
         return Err(Refusal(message));
     }
-    let in_sync = |server: &&&Server| match server.has_vote {
-        true => leader_view.synced.contains(&server.member.id),
-        false => server.is_up(),
+    let is_in_sync = |server: &Server| {
+        if server.has_vote {
+            leader_view.synced.contains(&server.member.id)
+        } else {
+            server.is_up()
+        }
     };
-    let (in_sync, voters) = (next.iter().filter(in_sync).count(), next.len());
+    let in_sync = next.iter().filter(|server| is_in_sync(server)).count();
+    let voters = next.len();
     // If the ensemble can tolerate a failure now, it must still tolerate one afterwards, unless the
     // new size rules that out.
-    let spare = leader_view.synced.len().saturating_sub(majority(leader_view.voters.len()));
-    if in_sync < majority(voters) + spare.min(1).min(zone_max(voters)) {
+    let spare_now = leader_view.synced.len().saturating_sub(majority(leader_view.voters.len()));
+    let spare_needed = spare_now.min(1).min(zone_max(voters));
+    if in_sync < majority(voters) + spare_needed {
         return Err(Refusal(format!(
             "Only {in_sync} of the {voters} future voters are in sync, too few to tolerate \
              another failure."

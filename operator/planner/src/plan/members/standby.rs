@@ -55,11 +55,13 @@ fn usable_source(
     requested: &SourceEnsemble,
     standby: &Standby,
 ) -> SourceEnsemble {
-    let (mut source, known) = (requested.clone(), &standby.source.secrets);
-    let is_early = context.servers.iter().any(|it| it.is_standby_in(StandbyState::Following))
-        && context.servers_on(context.target_name).all(|it| it.report.is_none())
-        // A promotion is canceled while the recorded source differs from the spec.
-        && !context.desired.standby.iter().any(|request| request.promote);
+    let mut source = requested.clone();
+    let known = &standby.source.secrets;
+    let is_following = context.servers.iter().any(|it| it.is_standby_in(StandbyState::Following));
+    let has_mounted = context.servers_on(context.target_name).any(|it| it.report.is_some());
+    // A promotion is canceled while the recorded source differs from the spec.
+    let wants_promotion = context.desired.standby.iter().any(|request| request.promote);
+    let is_early = is_following && !has_mounted && !wants_promotion;
     source.secrets.tls.take_if(|_| is_early && known.tls.is_none());
     source.secrets.sasl.take_if(|_| is_early && known.sasl.is_none());
     source
@@ -74,9 +76,10 @@ fn record_observations(context: &PlanContext<'_>, standby: &Standby) -> Option<T
     let mut reports = context.servers.iter().filter_map(Server::standby);
     let desired = context.desired;
     let is_unset = desired.problem.is_none() && !desired.standby.iter().any(|it| it.promote);
-    let (next, purpose) = if standby.directive != Directive::Follow {
+    if standby.directive != Directive::Follow {
         return None;
-    } else if !standby.has_followed && context.servers.iter().any(follows) {
+    }
+    let (next, purpose) = if !standby.has_followed && context.servers.iter().any(follows) {
         (Standby { has_followed: true, ..standby.clone() }, "record that the source was reached")
     } else if !standby.has_unequal_votes && reports.any(|report| report.has_unequal_votes) {
         let next = Standby { has_unequal_votes: true, ..standby.clone() };
@@ -97,30 +100,33 @@ pub fn scale(
     builder: &mut PlanBuilder,
 ) -> MemberUpdates {
     let mut updates = MemberUpdates::default();
-    let (Membership::Changing(change), Some(stored), Directive::Follow) =
-        (context.membership, context.inventory.members(), standby.directive)
-    else {
+    let Membership::Changing(change) = context.membership else { return updates };
+    let Some(stored) = context.inventory.members() else { return updates };
+    if standby.directive != Directive::Follow {
         return updates;
-    };
-    let (table, inventory) = (&stored.table, context.inventory);
+    }
+    let table = &stored.table;
+    let inventory = context.inventory;
     let mut ids = IdAllocator::new(table, inventory);
     let new_member = |PodSlot { pod, zone }: &PodSlot| {
-        let former = table.former.iter().find(|member| member.pod == *pod).map(|it| it.id);
+        let former = table.former.iter().find(|member| member.pod == *pod).map(|former| former.id);
         let previous = inventory.group.ids_of(pod).chain(former);
         let id = ids.for_standby(pod, previous, &standby.source)?;
         Some(Member::new(id, pod.clone(), zone.clone()))
     };
     // The PVCs show which ids are taken.
-    let vacant = change.vacant.iter().filter(|_| inventory.group.volumes.is_ok());
-    updates.added = vacant.filter_map(new_member).collect();
+    if inventory.group.volumes.is_ok() {
+        updates.added = change.vacant.iter().filter_map(new_member).collect();
+    }
     let mut staying = context.servers.iter().filter(|it| !change.leaving.contains(&it.member.id));
     if change.vacant.is_empty() && staying.all(Server::is_up) {
         updates.removed.clone_from(&change.leaving);
     }
     if updates.is_empty() {
-        let cause = match change.vacant.is_empty() {
-            true => "Waiting until all remaining servers follow the source.",
-            false => "The PVCs are unknown, or they hold all server ids from firstServerId to 254.",
+        let cause = if change.vacant.is_empty() {
+            "Waiting until all remaining servers follow the source."
+        } else {
+            "The PVCs are unknown, or they hold all server ids from firstServerId to 254."
         };
         builder.wait(Reason::MembersChange, format!("{} {cause}", change.message()));
     }
@@ -138,13 +144,14 @@ pub fn explain(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
     let is_explained = |wait: &Wait| match wait.reason {
         Reason::NoQuorum => true,
         Reason::MemberDown | Reason::CannotStart if !has_leader => {
-            wait.server.and_then(|id| context.server(id)).is_some_and(|it| it.report.is_some())
+            let server = wait.server.and_then(|id| context.server(id));
+            server.is_some_and(|server| server.report.is_some())
         }
         _ => false,
     };
     builder.waits.retain(|wait| !is_explained(wait));
-    if is_following && !has_leader && !builder.waits.iter().any(|it| it.reason == Reason::Promoting)
-    {
+    let is_promoting = builder.waits.iter().any(|wait| wait.reason == Reason::Promoting);
+    if is_following && !has_leader && !is_promoting {
         let after_promotion =
             builder.waits.iter().position(|it| it.reason == Reason::PromotionRefused);
         let after_promotion = after_promotion.map(|at| at + 1);

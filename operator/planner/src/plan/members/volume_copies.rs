@@ -31,10 +31,11 @@ const POLL: Duration = Duration::from_secs(1);
 /// Returns the answers that the members ConfigMap should contain.
 pub fn answers(context: &PlanContext<'_>, recorded: &[VolumeAnswer]) -> Vec<VolumeAnswer> {
     let answer = |server: &Server| {
-        let recorded = recorded.iter().find(|it| it.server == server.member.id);
+        let recorded = recorded.iter().find(|answer| answer.server == server.member.id);
         let Some(report) = &server.report else { return recorded.cloned() };
         let pod_uid = &report.volume.as_ref()?.pod_uid;
-        let recorded = recorded.filter(|it| it.pod_uid == *pod_uid).map(|it| it.kind);
+        let recorded =
+            recorded.filter(|answer| answer.pod_uid == *pod_uid).map(|answer| answer.kind);
         let kind = kind(context, server).or(recorded)?;
         Some(VolumeAnswer { server: server.member.id, pod_uid: pod_uid.clone(), kind })
     };
@@ -78,8 +79,8 @@ fn may_be_original(context: &PlanContext<'_>, server: &Server) -> bool {
         _ => {
             has_original_claims(context.inventory, &server.member)
                 || was_checked_on_its_claims(context, server)
-                || has_new_claims(context.inventory, &server.member.pod)
-                    && may_have_own_files(server)
+                || (has_new_claims(context.inventory, &server.member.pod)
+                    && may_have_own_files(server))
         }
     }
 }
@@ -93,15 +94,18 @@ fn was_checked_on_its_claims(context: &PlanContext<'_>, server: &Server) -> bool
 /// recovery would then keep no more data than an election. This covers a server of release 0.4.0,
 /// which does not report the time of its check.
 fn is_unmarked_and_up_to_date(context: &PlanContext<'_>, server: &Server) -> bool {
-    let history = |it: &Server| {
-        it.report.as_ref().filter(|it| it.loading().is_none()).map(|it| (it.epoch, it.logged))
+    let history = |voter: &Server| {
+        let report = voter.report.as_ref().filter(|report| report.loading().is_none())?;
+        Some((report.epoch, report.logged))
     };
-    let mut voters = context.all_servers().filter(|it| it.has_vote);
-    context.unknown_voters().is_empty()
-        && originality(context.inventory, &server.member.pod).all(|it| it.is_none())
-        && voters.all(|it| {
-            it.other_ensemble.is_none() && history(it).is_some() && history(it) == history(server)
-        })
+    let has_same_history = |voter: &Server| {
+        voter.other_ensemble.is_none()
+            && history(voter).is_some()
+            && history(voter) == history(server)
+    };
+    let is_unmarked = originality(context.inventory, &server.member.pod).all(|mark| mark.is_none());
+    let mut voters = context.all_servers().filter(|other| other.has_vote);
+    context.unknown_voters().is_empty() && is_unmarked && voters.all(has_same_history)
 }
 
 /// Whether `server` may have data that it wrote itself, as opposed to files that were copied in.
@@ -128,7 +132,8 @@ pub fn refresh_member_list(
     server: &Server,
     subject: &str,
 ) -> Option<Step> {
-    let (pod, period) = (server.live_pod()?, context.now.as_millisecond() / REFRESH_MS);
+    let pod = server.live_pod()?;
+    let period = context.now.as_millisecond() / REFRESH_MS;
     let patch = json!({ "metadata": {
         "uid": pod.uid,
         "resourceVersion": pod.resource_version,

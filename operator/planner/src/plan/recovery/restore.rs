@@ -24,20 +24,30 @@ pub struct Restore {
     pub configuration: Configuration,
 }
 
+/// A server that waits at startup, because its volume was restored from another ensemble.
+#[derive(Clone, Copy)]
+struct Waiting<'a> {
+    server: &'a Server,
+    report: &'a ServerReport,
+}
+
 /// Decides whether the ensemble is a restored copy, and reports the servers that wait.
 pub fn plan(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Restore> {
     let table = &context.inventory.members()?.table;
     let waiting = context.servers.iter().filter(|it| it.wait_reason == Some(WaitReason::Restored));
     let reports = &context.inventory.group.reports;
-    let waiting = waiting.filter_map(|it| Some((it, reports.get(&it.member.pod)?.as_ref().ok()?)));
-    let waiting: Vec<(&Server, &ServerReport)> = waiting.collect();
+    let waiting = waiting.filter_map(|server| {
+        let report = reports.get(&server.member.pod)?.as_ref().ok()?;
+        Some(Waiting { server, report })
+    });
+    let waiting: Vec<Waiting<'_>> = waiting.collect();
     let persisted = table.restored.as_ref().filter(|it| it.namespace == context.desired.namespace);
-    let unassigned =
-        waiting.iter().filter(|(_, report)| !persisted.is_some_and(|it| covers(it, report)));
-    let restore = decide(context, table, &unassigned.copied().collect::<Vec<_>>());
+    let mut unassigned = waiting.clone();
+    unassigned.retain(|one| !persisted.is_some_and(|restored| covers(restored, one.report)));
+    let restore = decide(context, table, &unassigned);
     let current = restore.as_ref().map(|restore| &restore.restored).or(persisted);
     let members_map = names::members_config_map(&context.desired.name);
-    for (server, report) in waiting {
+    for Waiting { server, report } in waiting {
         let pod = &server.member.pod;
         match current.filter(|restored| covers(restored, report)) {
             Some(restored) => builder.wait(
@@ -84,33 +94,31 @@ fn covers(restored: &Restored, report: &ServerReport) -> bool {
 fn decide(
     context: &PlanContext<'_>,
     table: &MemberTable,
-    waiting: &[(&Server, &ServerReport)],
+    waiting: &[Waiting<'_>],
 ) -> Option<Restore> {
     if waiting.is_empty() || context.view.leader_view().is_some() {
         return None;
     }
     let voters_with = |id: &Option<String>| {
-        waiting
-            .iter()
-            .filter(|(server, report)| server.has_vote && report.ensemble_id == *id)
-            .count()
+        waiting.iter().filter(|one| one.server.has_vote && one.report.ensemble_id == *id).count()
     };
-    let ids = waiting.iter().map(|(_, report)| &report.ensemble_id);
+    let ids = waiting.iter().map(|one| &one.report.ensemble_id);
     let from = ids.max_by_key(|id| (id.is_some(), voters_with(id)))?.clone();
     let voters = context.view.voters(context.servers);
     // One restored volume must not give a new id to an ensemble that has data of its own.
-    let has_own_data =
-        context.servers.iter().flat_map(|it| &it.report).any(ServerReport::has_formed)
-            || (from.is_some()
-                && table.server_ensemble_id.iter().any(|id| Some(id) != from.as_ref()))
-            || table.restored.iter().any(|it| it.namespace == context.desired.namespace);
+    let mut reports = context.servers.iter().flat_map(|server| &server.report);
+    let has_other_id =
+        from.is_some() && table.server_ensemble_id.iter().any(|id| Some(id) != from.as_ref());
+    let is_restoring = table.restored.iter().any(|it| it.namespace == context.desired.namespace);
+    let has_own_data = reports.any(ServerReport::has_formed) || has_other_id || is_restoring;
     if has_own_data && voters_with(&from) < majority(voters.len()) {
         return None;
     }
     // Volumes are not backed up at the same instant. One that starts late may hold later epochs of
     // the original, and the copy must never reuse their zxids.
-    let epoch = recovery::unused_epoch(context, waiting.iter().map(|(_, report)| report.epoch));
-    let (uid, namespace) = (&context.desired.uid, context.desired.namespace.clone());
+    let epoch = recovery::unused_epoch(context, waiting.iter().map(|one| one.report.epoch));
+    let uid = &context.desired.uid;
+    let namespace = context.desired.namespace.clone();
     // A second restore into this resource must not get the id of the first.
     let replaced = table.server_ensemble_id.as_ref().filter(|id| Some(*id) != from.as_ref());
     // The id is derived, so that it is the same if the ConfigMap is lost halfway.

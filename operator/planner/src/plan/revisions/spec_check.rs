@@ -21,8 +21,8 @@ pub(crate) fn add_mistakes(desired: &mut Desired, inventory: &Inventory) {
     // Most specs have no mistake, and need no revision parsed.
     if !in_pods.is_empty() || !mistakes::in_config(&config, false).is_empty() {
         let in_use = revisions_in_use(desired, inventory);
-        let is_other = |it: &Revision| {
-            desired.with_image_defaults(&it.image_defaults).servers.image != it.image()
+        let is_other = |revision: &Revision| {
+            desired.with_image_defaults(&revision.image_defaults).servers.image != revision.image()
         };
         let found = [in_pods, mistakes::in_config(&config, in_use.iter().any(is_other))].concat();
         let known = in_use.iter().flat_map(|it| mistakes::in_revision(it, tree_bytes));

@@ -14,20 +14,24 @@ use crate::plan::timing;
 /// Whether the restart of `server` on the target revision waits. One that moves it to other nodes
 /// does not, and neither does the restart of a server that is not healthy.
 pub fn blocks_restart(context: &PlanContext<'_>, server: &Server) -> bool {
-    let (inventory, nodes) = (context.inventory, &context.inventory.nodes);
-    let Some(name) = server.node().filter(|_| server.is_up() && !server.is_flapping()) else {
+    let inventory = context.inventory;
+    let nodes = &context.inventory.nodes;
+    if !server.is_up() || server.is_flapping() {
         return false;
-    };
+    }
+    let Some(name) = server.node() else { return false };
     let is_unknown = matches!(nodes.unread, Some(Unread::Failed(_)));
     let Some(node) = nodes.all.get(name) else {
         return is_unknown && inventory.has_condition_reason(Reason::NodeCordoned);
     };
     let is_bound = server.claims(inventory).any(|(_, it)| nodes.on_cordoned.contains(&it.uid));
-    (is_bound || is_unknown && node.is_cordoned()) && {
-        let template = context.target.pod_template(&context.desired.name, &server.member.zone);
-        let pod = PodSpec::deserialize(&template["spec"]).unwrap_or_default();
-        node.admits(name, &pod) && !node.is_available_to(&pod)
+    let may_be_bound = is_bound || (is_unknown && node.is_cordoned());
+    if !may_be_bound {
+        return false;
     }
+    let template = context.target.pod_template(&context.desired.name, &server.member.zone);
+    let pod = PodSpec::deserialize(&template["spec"]).unwrap_or_default();
+    node.admits(name, &pod) && !node.is_available_to(&pod)
 }
 
 /// Reports that the restart of `server` waits.

@@ -77,13 +77,14 @@ impl Halt {
 /// `unproven` is true if the last good revision differs from `target`. Otherwise there is nothing
 /// to roll back to, and the operator keeps waiting for a server that does not come back.
 pub fn halt(context: &PlanContext<'_>, target: &str, unproven: bool) -> Option<Halt> {
-    let (rollout, previous) = (context.recorded_rollout(), previous_halt(context));
+    let rollout = context.recorded_rollout();
+    let previous = previous_halt(context);
     let previous_with = |cause| previous.clone().filter(|halt| halt.cause == cause);
     // Checked first: writes can be lost while the rollout is halted for another reason.
-    if let Some(write_loss) = previous_with(HaltCause::CommittedWentBack)
-        .or_else(|| committed_went_back(context, rollout))
-    {
-        return Some(write_loss);
+    let write_loss = previous_with(HaltCause::CommittedWentBack)
+        .or_else(|| committed_went_back(context, rollout));
+    if write_loss.is_some() {
+        return write_loss;
     }
     if context.desired.problem.is_some() && previous.is_some() {
         // An invalid spec does not end a halt.
@@ -91,25 +92,34 @@ pub fn halt(context: &PlanContext<'_>, target: &str, unproven: bool) -> Option<H
     }
     let stale = context.servers.iter().any(|server| server.runs_other_than(target));
     let same_stage = rollout.filter(|it| is_in_stage(it, context.inventory, context.tls.stage));
-    previous_with(HaltCause::ElectionStorm)
-        .or_else(|| same_stage.filter(|_| stale).and_then(|r| election_storm(r, context.now)))
-        .or_else(|| {
-            let is_settled = |server: &Server| timing::is_settled(context, server);
-            // The server that failed must recover. Another healthy server on the target is not
-            // enough.
-            let is_back = |halt: &Halt| {
-                let failed = halt.server.and_then(|id| context.server(id));
-                let mut tried = context
-                    .servers_on(target)
-                    .filter(|server| failed.is_none_or(|it| it == *server));
-                tried.next().is_some_and(is_settled) && tried.all(is_settled)
-            };
-            let timed_out = || {
-                context.servers.iter().find_map(|server| server_timeout(context, server, target))
-            };
-            let previous = previous_with(HaltCause::ServerNotBack).filter(|halt| !is_back(halt));
-            previous.or_else(timed_out).filter(|_| unproven)
-        })
+    if let Some(storm) = previous_with(HaltCause::ElectionStorm) {
+        return Some(storm);
+    }
+    if stale
+        && let Some(rollout) = same_stage
+        && let Some(storm) = election_storm(rollout, context.now)
+    {
+        return Some(storm);
+    }
+    if !unproven {
+        return None;
+    }
+    if let Some(halt) = previous_with(HaltCause::ServerNotBack)
+        && !is_back(context, &halt, target)
+    {
+        return Some(halt);
+    }
+    context.servers.iter().find_map(|server| server_timeout(context, server, target))
+}
+
+/// Whether the server that caused `halt` has settled on `target`. Another healthy server on the
+/// target is not enough. If that server is unknown, all servers on the target must have settled.
+fn is_back(context: &PlanContext<'_>, halt: &Halt, target: &str) -> bool {
+    let failed = halt.server.and_then(|id| context.server(id));
+    let is_settled = |server: &Server| timing::is_settled(context, server);
+    let mut tried =
+        context.servers_on(target).filter(|server| failed.is_none_or(|failed| failed == *server));
+    tried.next().is_some_and(is_settled) && tried.all(is_settled)
 }
 
 /// Returns the halt that an earlier reconcile recorded, if it still applies. The members ConfigMap
@@ -189,7 +199,8 @@ fn server_timeout(context: &PlanContext<'_>, server: &Server, target: &str) -> O
         return None;
     }
     let allowed = context.desired.rollout.member_timeout_seconds;
-    let (id, pod) = (server.member.id, &server.member.pod);
+    let id = server.member.id;
+    let pod = &server.member.pod;
     let detail = match &server.state {
         // An empty server with no leader to sync from cannot serve on any revision.
         ServerState::Down(_) if server.is_empty() && context.view.leader_view().is_none() => None,
@@ -206,9 +217,10 @@ fn server_timeout(context: &PlanContext<'_>, server: &Server, target: &str) -> O
             // A crash-looping server may be briefly ready after each start, so use the age of its
             // pod.
             let flapping = server.is_flapping();
-            let down = match flapping {
-                true => timing::pod_seconds(context, server),
-                false => timing::not_ready_seconds(context, server)?,
+            let down = if flapping {
+                timing::pod_seconds(context, server)
+            } else {
+                timing::not_ready_seconds(context, server)?
             };
             let failed = if flapping {
                 format!("crashed {} times on the new revision", server.crashes())

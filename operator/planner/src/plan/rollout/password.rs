@@ -62,7 +62,8 @@ pub fn repair(context: &PlanContext<'_>) -> Option<Step> {
     let live = live(context)?;
     let Digests { expected, stored } = Digests::read(live);
     let Some(expected) = expected else { return generate(context, Some(live)) };
-    let (before, fingerprint) = (PasswordChange::read(live), names::hash8(&expected));
+    let before = PasswordChange::read(live);
+    let fingerprint = names::hash8(&expected);
     let is_known = before.fingerprint == fingerprint;
     let is_digest_wrong = stored.as_ref() != Some(&expected);
     // Each password causes at most two rounds of restarts, even if the servers never accept it.
@@ -108,13 +109,14 @@ pub fn restart(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut 
     let secret = key(context);
     let need = format!("to load the changed {secret}");
     let cause = format!("the password in {secret} has changed");
-    restart_unchanged(context, rollout, (Disruption::Password, next), [&need, &cause], builder);
+    restart_unchanged(context, rollout, Disruption::Password, next, &need, &cause, builder);
 }
 
 /// Returns the servers whose pods were running when the password changed.
 fn stale<'a>(context: &PlanContext<'a>) -> impl Iterator<Item = &'a Server> + use<'a> {
     let pods = live(context).map(PasswordChange::read).unwrap_or_default().stale_pods;
-    let is_stale = move |it: &&Server| it.live_pod().is_some_and(|pod| pods.contains(&pod.uid));
+    let is_stale =
+        move |server: &&Server| server.live_pod().is_some_and(|pod| pods.contains(&pod.uid));
     context.servers.iter().filter(is_stale)
 }
 

@@ -28,17 +28,17 @@ pub fn disruption(context: &PlanContext<'_>, last_good: Option<&str>) -> Disrupt
 /// Whether all remaining restarts on a new revision wait for a maintenance window. A rollout first
 /// waits for the voter that it has restarted.
 pub fn waits_for_window(context: &PlanContext<'_>) -> bool {
-    let (restrictions, target) = (context.restrictions(), context.target_name);
-    let mut left = context.servers.iter().filter(|it| {
-        it.runs_other_than(target) || timing::is_pod_overdue_on_other_revision(context, it, target)
+    let restrictions = context.restrictions();
+    let target = context.target_name;
+    let mut left = context.servers.iter().filter(|server| {
+        server.runs_other_than(target)
+            || timing::is_pod_overdue_on_other_revision(context, server, target)
     });
+    let is_rolling = context.recorded_rollout().is_some_and(|it| it.phase == RolloutPhase::Rolling);
+    let is_coming_back =
+        |server: &Server| server.has_vote && !server.is_up() && !server.runs_other_than(target);
+    let is_finishing = is_rolling && context.servers.iter().any(is_coming_back);
     let is_blocked = |server| restrictions.check(Disruption::Revision, Some(server)).is_err();
-    let is_finishing =
-        context.recorded_rollout().is_some_and(|it| it.phase == RolloutPhase::Rolling)
-            && context
-                .servers
-                .iter()
-                .any(|it| it.has_vote && !it.is_up() && !it.runs_other_than(target));
     left.next().is_some_and(is_blocked) && left.all(is_blocked) && !is_finishing
 }
 
@@ -52,12 +52,27 @@ pub fn next(
     if matches!(context.membership, Membership::Foreign(_)) {
         return BTreeSet::new();
     }
-    match (phase, context.view) {
-        (
-            Phase::Rolling,
-            QuorumView::Healthy(leader_view) | QuorumView::Unsettled { leader_view, .. },
-        ) => next_with_quorum(context, leader_view, target, last_good).into_iter().collect(),
-        (Phase::Rolling, QuorumView::NoQuorum { .. }) => {
+    match phase {
+        Phase::Rolling => next_while_rolling(context, target, last_good),
+        // Touch nothing that may be needed to find the lost writes.
+        Phase::Halted(Halt { cause: HaltCause::CommittedWentBack, .. }) => BTreeSet::new(),
+        Phase::Halted(_) if matches!(context.view, QuorumView::NoQuorum { .. }) => {
+            last_good.map(|good| stuck(context, good, last_good)).unwrap_or_default()
+        }
+        _ => BTreeSet::new(),
+    }
+}
+
+fn next_while_rolling(
+    context: &PlanContext<'_>,
+    target: &str,
+    last_good: Option<&str>,
+) -> BTreeSet<ServerId> {
+    match context.view {
+        QuorumView::Healthy(leader_view) | QuorumView::Unsettled { leader_view, .. } => {
+            next_with_quorum(context, leader_view, target, last_good).into_iter().collect()
+        }
+        QuorumView::NoQuorum { .. } => {
             let stuck = stuck(context, target, last_good);
             // An ensemble that has formed had a working revision, even if the operator never
             // observed which one.
@@ -66,12 +81,7 @@ pub fn next(
             }
             next_to_try(context, target, last_good, &stuck).into_iter().collect()
         }
-        // Touch nothing that may be needed to find the lost writes.
-        (Phase::Halted(Halt { cause: HaltCause::CommittedWentBack, .. }), _) => BTreeSet::new(),
-        (Phase::Halted(_), QuorumView::NoQuorum { .. }) => {
-            last_good.map(|good| stuck(context, good, last_good)).unwrap_or_default()
-        }
-        _ => BTreeSet::new(),
+        QuorumView::Unknown { .. } => BTreeSet::new(),
     }
 }
 
@@ -103,7 +113,7 @@ fn next_to_try(
     }
     let is_tried = context.unpromoted().is_none() && context.servers_on(target).next().is_some();
     let must_wait = is_tried && may_form_quorum(context, target, last_good);
-    if let Some(server) = tried.find(is_stuck).filter(|_| !must_wait) {
+    if !must_wait && let Some(server) = tried.find(is_stuck) {
         return Some(server.member.id);
     }
     // The servers of a standby do not need each other, so one that is up proves the revision.
@@ -113,8 +123,11 @@ fn next_to_try(
     let voters = || context.all_servers().filter(|server| server.has_vote);
     // An empty server cannot vote until it has synced from a leader.
     let running = voters().filter(|server| server.report.is_some() && !server.is_empty()).count();
-    let mut others = context.servers.iter().filter(is_stuck).filter(|server| server.is_stuck());
-    others.next().filter(|_| running < majority(voters().count())).map(|it| it.member.id)
+    if running >= majority(voters().count()) {
+        return None;
+    }
+    let next = context.servers.iter().filter(is_stuck).find(|server| server.is_stuck())?;
+    Some(next.member.id)
 }
 
 /// Whether a majority of the voters run `target` or the last good revision, or may come back on
@@ -144,6 +157,23 @@ fn is_unproven(server: &Server, last_good: Option<&str>) -> bool {
     last_good.is_some_and(|good| server.runs_other_than(good))
 }
 
+/// The place of a server in a rollout. The fields are compared in order, and the server with the
+/// lowest value restarts first. `false` is lower than `true`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RestartRank {
+    /// Whether it is a joining server that is down, and that the ensemble does not need yet.
+    is_later: bool,
+    is_up: bool,
+    is_proven: bool,
+    has_no_node: bool,
+    /// Whether it is not crash-looping.
+    is_steady: bool,
+    is_leader: bool,
+    /// The position of its zone in the ensemble.
+    zone: Option<usize>,
+    id: ServerId,
+}
+
 /// Returns the next server to restart. Servers that are down come first, including those whose pod
 /// is rejected on the old revision. Crash-looping servers follow, then the rest zone by zone, with
 /// the leader last.
@@ -157,34 +187,40 @@ fn next_with_quorum(
     // A new revision does not help a server that has the wrong volume or waits at startup.
     let stale = context.servers.iter().filter(|server| {
         let is_stale = server.runs_other_than(target) && !cordon::blocks_restart(context, server);
-        is_stale && server.other_ensemble.is_none() && server.wait_reason.is_none()
+        let can_be_helped = server.other_ensemble.is_none() && server.wait_reason.is_none();
+        (is_stale && can_be_helped)
             || timing::is_pod_overdue_on_other_revision(context, server, target)
     });
-    let (restrictions, disruption) = (context.restrictions(), disruption(context, last_good));
+    let restrictions = context.restrictions();
+    let disruption = disruption(context, last_good);
     let stale = stale.filter(|server| restrictions.check(disruption, Some(server)).is_ok());
     let is_any_down = context.servers.iter().any(|server| server.has_vote && !server.is_up());
     let no_voter_may_restart = is_any_down || leader_view.voters.len() == 1;
     let next = stale.min_by_key(|server| {
-        let Server { member, .. } = server;
-        let zone = zones.iter().position(|zone| zone.name == member.zone);
-        let is_proven = !is_unproven(server, last_good);
-        let is_steady = !server.is_flapping();
         // A joining server that is down serves no clients and proves nothing, so it comes last. The
         // exception is when no voter may restart, because one is down or there is only one. The
         // joining server may then be the replacement that is needed.
         let is_needed = no_voter_may_restart && server.is_stuck();
-        let is_later = !server.has_vote && !server.is_up() && !is_needed;
-        let health = (server.is_up(), is_proven, server.has_no_node(), is_steady);
-        (is_later, health, member.id == leader_view.leader, zone, member.id)
+        RestartRank {
+            is_later: !server.has_vote && !server.is_up() && !is_needed,
+            is_up: server.is_up(),
+            is_proven: !is_unproven(server, last_good),
+            has_no_node: server.has_no_node(),
+            is_steady: !server.is_flapping(),
+            is_leader: server.member.id == leader_view.leader,
+            zone: zones.iter().position(|zone| zone.name == server.member.zone),
+            id: server.member.id,
+        }
     });
     // No serving server is restarted while a voter is down. In the meantime, lost pods are
     // recreated on the last good revision.
-    let may_restart = |it: &Server| {
-        !is_any_down && site_gate::has_turn(context) && !site_gate::restarts_last(context, it)
+    let may_restart = |server: &Server| {
+        !is_any_down && site_gate::has_turn(context) && !site_gate::restarts_last(context, server)
     };
     // An unproven revision may be why other sites do not reach a server.
-    let is_down = |it: &Server| {
-        !it.is_up() && (!it.serves_unreached(context.inventory) || is_unproven(it, last_good))
+    let is_down = |server: &Server| {
+        !server.is_up()
+            && (!server.serves_unreached(context.inventory) || is_unproven(server, last_good))
     };
     next.filter(|server| is_down(server) || may_restart(server)).map(|server| server.member.id)
 }
@@ -199,21 +235,19 @@ fn stuck(context: &PlanContext<'_>, wanted: &str, last_good: Option<&str>) -> BT
     let is_suspect = |server: &Server| {
         let is_loading = server.report.as_ref().is_some_and(|report| report.loading().is_some());
         // A single voter cannot be waiting for its peers.
-        let is_alone = context.all_servers().all(|it| it.has_vote == (it.member == server.member));
+        let is_alone =
+            context.all_servers().all(|other| other.has_vote == (other.member == server.member));
         // Neither can a server of a standby, and it may lack the credentials for its source.
         let is_alone = is_alone || context.unpromoted().is_some();
         !is_loading && (is_unproven(server, last_good) || last_good.is_none() || is_alone)
     };
-    context
-        .servers
-        .iter()
-        .filter(|server| {
-            let may_restart = server.is_stopped() || !has_formed(context) || is_suspect(server);
-            let down = || timing::not_ready_seconds(context, server);
-            let is_stale = may_restart && server.runs_other_than(wanted);
-            is_stale && down().is_some_and(|down| down >= grace)
-                || timing::is_pod_overdue_on_other_revision(context, server, wanted)
-        })
-        .map(|server| server.member.id)
-        .collect()
+    let is_stuck = |server: &&Server| {
+        let may_restart = server.is_stopped() || !has_formed(context) || is_suspect(server);
+        let is_stale = may_restart && server.runs_other_than(wanted);
+        let is_past_grace =
+            timing::not_ready_seconds(context, server).is_some_and(|down| down >= grace);
+        (is_stale && is_past_grace)
+            || timing::is_pod_overdue_on_other_revision(context, server, wanted)
+    };
+    context.servers.iter().filter(is_stuck).map(|server| server.member.id).collect()
 }

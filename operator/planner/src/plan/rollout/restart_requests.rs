@@ -51,15 +51,16 @@ pub fn is_pending(context: &PlanContext<'_>, server: &Server) -> bool {
 pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut PlanBuilder) {
     let leader = context.view.leader_view().map(|leader_view| leader_view.leader);
     let pending = context.servers.iter().filter(|server| is_pending(context, server));
-    let next = pending.min_by_key(|it| {
-        (
-            cordon::blocks_restart(context, it),
-            !it.is_stopped(),
-            it.is_up(),
-            Some(it.member.id) == leader,
-        )
+    let next = pending.min_by_key(|server| {
+        let is_cordoned = cordon::blocks_restart(context, server);
+        let is_leader = Some(server.member.id) == leader;
+        (is_cordoned, !server.is_stopped(), server.is_up(), is_leader)
     });
-    let Some(next) = next.filter(|_| rollout.phase == Phase::Complete) else { return };
-    let words = ["for kubectl rollout restart", "requested by kubectl rollout restart"];
-    restart_unchanged(context, rollout, (Disruption::RolloutRestart, next), words, builder);
+    let Some(next) = next else { return };
+    if rollout.phase != Phase::Complete {
+        return;
+    }
+    let need = "for kubectl rollout restart";
+    let cause = "requested by kubectl rollout restart";
+    restart_unchanged(context, rollout, Disruption::RolloutRestart, next, need, cause, builder);
 }

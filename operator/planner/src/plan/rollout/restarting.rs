@@ -39,7 +39,7 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
         if rollout.next.is_empty() {
             return report_down_servers(context, builder);
         }
-    } else if rollout.stale.is_empty() && rollout.phase != Phase::Rolling
+    } else if (rollout.stale.is_empty() && rollout.phase != Phase::Rolling)
         || rollout.phase == Phase::WaitingForWindow
     {
         report_down_servers(context, builder);
@@ -170,10 +170,12 @@ fn restart_next(
     // A server without a pod gets the new revision from its StatefulSet's template.
     let Some(server) = next.filter(|server| server.pod.is_some()) else { return };
     let id = server.member.id;
-    let note = match (id == leader_view.leader, leader_view.voters.len()) {
-        (true, 1) => " (it is the only voter, so clients wait until it is back)",
-        (true, _) => " (the leader restarts last and transfers leadership before it exits)",
-        (false, _) => "",
+    let note = if id != leader_view.leader {
+        ""
+    } else if leader_view.voters.len() == 1 {
+        " (it is the only voter, so clients wait until it is back)"
+    } else {
+        " (the leader restarts last and transfers leadership before it exits)"
     };
     let disruption = restart_order::disruption(context, rollout.last_good.as_deref());
     match rollout.gate(context).permit(disruption, server) {
@@ -199,15 +201,17 @@ fn restart_next(
 fn settling_message(context: &PlanContext<'_>, server: &Server) -> String {
     let seconds = gate::settling_seconds(context.desired, server);
     let id = server.member.id;
-    match server.crashes() {
-        crashes if server.is_flapping() => format!(
+    if server.is_flapping() {
+        let crashes = server.crashes();
+        format!(
             "Server {id} crashed {crashes} times on the new revision. The next restart follows \
              after {seconds} s without a crash."
-        ),
-        _ => format!(
+        )
+    } else {
+        format!(
             "Server {id} is back up. The next restart follows once it has been healthy for \
              {seconds} s."
-        ),
+        )
     }
 }
 
@@ -233,8 +237,10 @@ fn restart(
 pub fn restart_unchanged(
     context: &PlanContext<'_>,
     rollout: &RolloutState,
-    (disruption, server): (Disruption, &Server),
-    [need, cause]: [&str; 2],
+    disruption: Disruption,
+    server: &Server,
+    need: &str,
+    cause: &str,
     builder: &mut PlanBuilder,
 ) {
     // A rollout restarts the servers anyway, and the other cases are reported elsewhere.
@@ -253,7 +259,9 @@ pub fn restart_unchanged(
         _ if disruption != Disruption::Password && cordon::blocks_restart(context, server) => {
             cordon::report(server, builder);
         }
-        Err(it) => builder.wait_until(it.left(), Reason::RollingRestart, format!("{due}; {it}.")),
+        Err(blocker) => {
+            builder.wait_until(blocker.left(), Reason::RollingRestart, format!("{due}; {blocker}."))
+        }
         Ok(permit) => {
             builder.steps.extend(server.pod.as_ref().map(|it| Step::restart_pod(permit, it, cause)))
         }
@@ -290,11 +298,13 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
         wait.reason == Reason::CannotStart.as_str()
             && wait.subject.pod.as_ref() == Some(&server.member.pod)
     });
-    let allowed_seconds = match server.may_get_a_new_node() {
-        true => NEW_NODE.as_secs(),
+    let allowed_seconds = if server.may_get_a_new_node() {
+        NEW_NODE.as_secs()
+    } else if server.live_pod().is_some_and(Pod::lacks_volume_source) {
         // Another controller, such as cert-manager, may be about to create the object.
-        false if server.live_pod().is_some_and(Pod::lacks_volume_source) => SHORT.as_secs(),
-        false => STUCK_SECONDS.unsigned_abs(),
+        SHORT.as_secs()
+    } else {
+        STUCK_SECONDS.unsigned_abs()
     };
     let has_lasted =
         was_reported || timing::seconds_in_state(context, server).unsigned_abs() >= allowed_seconds;
@@ -303,7 +313,8 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
     // Without a leader no server can serve, so blame the missing servers rather than the running
     // ones.
     let has_others = || {
-        context.view.leader_view().is_some() || context.all_servers().all(|it| it.report.is_some())
+        context.view.leader_view().is_some()
+            || context.all_servers().all(|other| other.report.is_some())
     };
     let is_down = matches!(server.state, ServerState::Down(_))
         && !is_loading
@@ -312,10 +323,7 @@ fn down_reason(context: &PlanContext<'_>, server: &Server) -> Reason {
         || is_down && timing::not_ready_seconds(context, server) >= Some(START_SECONDS_MAX);
     // A crash-looping server runs between two backoffs, but is still stuck.
     let is_stuck = (server.is_stuck() && has_lasted) || (was_reported && server.is_flapping());
-    match is_stuck || has_been_down_for_long() {
-        true => Reason::CannotStart,
-        false => Reason::MemberDown,
-    }
+    if is_stuck || has_been_down_for_long() { Reason::CannotStart } else { Reason::MemberDown }
 }
 
 /// Reports all voters that are not up, and all stuck servers. Other joining servers are reported
@@ -331,16 +339,20 @@ fn report_if_down(context: &PlanContext<'_>, server: &Server, builder: &mut Plan
     // These cases are reported elsewhere in more detail.
     let is_reported = server.other_ensemble.is_some()
         || server.wait_reason.is_some()
-        || server.lost_node.is_some() && context.view.leader_view().is_some();
-    let wrong = wrong_data::message(server, &context.desired.namespace);
-    match (timing::stuck_terminating(context, server), down_message(server)) {
-        _ if is_reported => {}
-        (None, Some(_)) if let Some(text) = wrong.filter(|_| server.live_pod().is_some()) => {
-            builder.wait_for_server(server, Reason::WrongData, text);
+        || (server.lost_node.is_some() && context.view.leader_view().is_some());
+    if is_reported {
+        return !server.is_up();
+    }
+    if let Some(wait) = timing::stuck_terminating(context, server) {
+        builder.waits.push(Wait { server: Some(server.member.id), ..wait });
+    } else if let Some(message) = down_message(server) {
+        if server.live_pod().is_some()
+            && let Some(wrong) = wrong_data::message(server, &context.desired.namespace)
+        {
+            builder.wait_for_server(server, Reason::WrongData, wrong);
+        } else {
+            builder.wait_for_server(server, down_reason(context, server), message);
         }
-        (Some(wait), _) => builder.waits.push(Wait { server: Some(server.member.id), ..wait }),
-        (_, Some(text)) => builder.wait_for_server(server, down_reason(context, server), text),
-        (None, None) => {}
     }
     !server.is_up()
 }

@@ -3,6 +3,18 @@
 //! As in a change of the storage class, the PVCs are deleted and then the pod. The new pod gets
 //! empty volumes, and its server resyncs from the leader. No pod is ever force-deleted, so two
 //! processes never have one server id.
+//!
+//! A server is due for new volumes in one of these states:
+//!
+//! - *Requested*: `spec.maintenance.replaceVolumes` lists one of its PVCs. There is no delay.
+//! - *Begun*: one of its two PVCs is deleted already, so it cannot start. There is no delay.
+//! - *Gone*: the node of its volume is deleted or out of service. The delay is
+//!   `spec.replaceLostVolumesAfterSeconds`. Without that field, the operator only reports it.
+//! - *Drained*: that node is cordoned, and the server's pod on it has ended. This has the same
+//!   delay, and also needs `spec.replaceDrainedVolumes`. The disk is still *intact*, so a probe
+//!   must first show that another node can take the server.
+//!
+//! In every state, the gate first checks that a majority is in sync without the server.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,6 +61,14 @@ pub struct Group<'a> {
     pub is_job_refused: bool,
 }
 
+/// A replacement that a server needs.
+struct Due {
+    /// Why the server gets new volumes, as a clause.
+    cause: String,
+    /// The time until the replacement may start.
+    left: Duration,
+}
+
 impl<'a> Group<'a> {
     /// Plans at most one replacement, and reports all that are needed. `is_idle` says that the
     /// objects are up to date, and that this reconcile changes no other server.
@@ -56,21 +76,25 @@ impl<'a> Group<'a> {
         let Self { desired, pool, inventory, servers, is_job_refused, .. } = *self;
         let probes = NodeProbes { desired, pool, inventory, servers, is_job_refused };
         builder.steps.extend(probes.clean_up_others());
+        // Whether an earlier server has got the one replacement of this reconcile.
         let mut is_taken = false;
         for server in servers {
-            let Some((cause, left)) = self.due(server, builder) else {
+            let Some(Due { cause, left }) = self.due(server, builder) else {
                 builder.steps.extend(probes.clean_up(server));
                 continue;
             };
             let name = timing::display_name(server);
-            let steps = match gate.permit(Disruption::Replacement, server) {
-                _ if !left.is_zero() => {
-                    builder.requeue_within(left);
-                    Err(Blocker::new("waiting for spec.replaceLostVolumesAfterSeconds"))
+            let steps = if !left.is_zero() {
+                builder.requeue_within(left);
+                Err(Blocker::new("waiting for spec.replaceLostVolumesAfterSeconds"))
+            } else if is_taken {
+                Err(Blocker::new("waiting for another replacement"))
+            } else {
+                match gate.permit(Disruption::Replacement, server) {
+                    Err(blocker) => Err(blocker),
+                    Ok(_) if !is_idle => Err(Blocker::new("waiting for other changes")),
+                    Ok(permit) => self.steps(permit, server, &cause),
                 }
-                _ if is_taken => Err(Blocker::new("waiting for another replacement")),
-                Ok(_) if !is_idle => Err(Blocker::new("waiting for other changes")),
-                permit => permit.and_then(|permit| self.steps(permit, server, &cause)),
             };
             if steps.is_err() || !self.is_intact(server) {
                 builder.steps.extend(probes.clean_up(server));
@@ -107,7 +131,7 @@ impl<'a> Group<'a> {
 
     /// Returns why the server gets new volumes, and the time until then. If it gets none, this
     /// reports what keeps it from starting.
-    fn due(&self, server: &Server, builder: &mut PlanBuilder) -> Option<(String, Duration)> {
+    fn due(&self, server: &Server, builder: &mut PlanBuilder) -> Option<Due> {
         let name = timing::display_name(server);
         let Some(cause) = self.cause(server) else {
             if self.has_not_arrived(server) {
@@ -116,27 +140,27 @@ impl<'a> Group<'a> {
             }
             return None;
         };
+        if self.is_requested(server) || self.has_begun(server) {
+            return Some(Due { cause, left: Duration::ZERO });
+        }
         let is_drained = matches!(server.lost_node, Some(LostNode::Drained(_)));
-        let left = match self.desired.replace_lost_after {
-            _ if self.is_requested(server) || self.has_begun(server) => Duration::ZERO,
-            Some(delay) if !is_drained || self.desired.replaces_drained => {
-                delay.saturating_sub(self.age(server).node_gone)
-            }
-            Some(_) | None => {
-                let (reason, condition) = match is_drained {
-                    true => (Reason::NodeDrained, "If the node is going to be deleted"),
-                    false => (Reason::NodeGone, "Unless the node returns with its disk"),
-                };
-                let message = format!(
-                    "{name} cannot start: {cause}. {condition}, run: kubectl zab replace {} \
-                     --namespace {}",
-                    server.member.pod, self.desired.namespace
-                );
-                builder.wait_for_server(server, reason, message);
-                return None;
-            }
+        if let Some(delay) = self.desired.replace_lost_after
+            && (!is_drained || self.desired.replaces_drained)
+        {
+            return Some(Due { cause, left: delay.saturating_sub(self.age(server).node_gone) });
+        }
+        // The spec allows no automatic replacement, so an administrator decides.
+        let (reason, condition) = if is_drained {
+            (Reason::NodeDrained, "If the node is going to be deleted")
+        } else {
+            (Reason::NodeGone, "Unless the node returns with its disk")
         };
-        Some((cause, left))
+        let message = format!(
+            "{name} cannot start: {cause}. {condition}, run: kubectl zab replace {} --namespace {}",
+            server.member.pod, self.desired.namespace
+        );
+        builder.wait_for_server(server, reason, message);
+        None
     }
 
     /// Whether the voter has given up its volumes on a drained node, and has no new ones yet.
@@ -174,15 +198,20 @@ impl<'a> Group<'a> {
     fn check_class(&self, server: &Server, claim: &Object) -> Result<(), Blocker> {
         let Some(Ok(supply)) = &self.inventory.spares.supply else { return Ok(()) };
         let class = supply.class_of(&claim.value);
+        let is_provisioned = self
+            .claims(server)
+            .any(|(name, volume)| name == claim.key.name && volume.is_provisioned());
         let is_at_stake = self.is_requested(server)
             && server.lost_node.iter().all(|node| !node.is_gone())
             && !self.has_begun(server)
-            && self.claims(server).any(|(name, it)| name == claim.key.name && it.is_provisioned());
-        match is_at_stake && !supply.classes.contains_key(class) {
-            true if class.is_empty() => Err(Blocker::new("waiting for a default storage class")),
-            true => Err(Blocker::new(format!("waiting until storage class {class} exists"))),
-            false => Ok(()),
+            && is_provisioned;
+        if !is_at_stake || supply.classes.contains_key(class) {
+            return Ok(());
         }
+        if class.is_empty() {
+            return Err(Blocker::new("waiting for a default storage class"));
+        }
+        Err(Blocker::new(format!("waiting until storage class {class} exists")))
     }
 
     /// Returns why the server needs new volumes, as a clause.
@@ -204,9 +233,12 @@ impl<'a> Group<'a> {
             && self.claims(server).any(|(_, volume)| self.is_left_alone(server, volume))
     }
 
+    /// Whether `volume` names another PVC of its server that is gone or being deleted.
     fn is_left_alone(&self, server: &Server, volume: &Volume) -> bool {
         let other = volume.annotations.get(OTHER_CLAIM_ANNOTATION);
-        other.is_some_and(|uid| self.claims(server).all(|(_, it)| it.uid != *uid || it.terminating))
+        other.is_some_and(|uid| {
+            self.claims(server).all(|(_, volume)| volume.uid != *uid || volume.terminating)
+        })
     }
 
     /// Returns the revision of the pending pod if that stays, and only gets new PVCs. Its successor
@@ -235,20 +267,23 @@ impl<'a> Group<'a> {
     fn comes_first(&self, other: &Server) -> bool {
         let has_given_up = other.report.is_none()
             && self.age(other).stage.as_secs() >= LOST_SECONDS.unsigned_abs();
-        let is_waiting_too =
-            other.is_stopped() && self.cause(other).is_some() || is_out_of_service(other);
-        other.is_losing_volumes && !has_given_up
-            || !(other.is_up() || has_given_up || is_waiting_too)
+        if has_given_up {
+            return false;
+        }
+        let needs_volumes = other.is_stopped() && self.cause(other).is_some();
+        let is_waiting_too = needs_volumes || is_out_of_service(other);
+        other.is_losing_volumes || (!other.is_up() && !is_waiting_too)
     }
 
+    /// Returns the next steps of a replacement that the gate has allowed.
     fn steps(&self, permit: Permit, server: &Server, cause: &str) -> Result<Vec<Step>, Blocker> {
         // A drained node still has its disk. Another empty server without a node would not help.
         let is_intact = self.is_intact(server);
         let lacks_room = |other: &Server| other.has_no_node() && self.cause(other).is_none();
         let mut others = self.servers.iter().filter(|other| other.member != server.member);
-        if let Some(other) =
-            others.find(|other| self.comes_first(other) || is_intact && lacks_room(other))
-        {
+        let must_come_up =
+            |other: &&Server| self.comes_first(other) || (is_intact && lacks_room(other));
+        if let Some(other) = others.find(must_come_up) {
             return Err(Blocker::new(format!("waiting for server {} to come up", other.member.id)));
         }
         let pod = server.live_pod().ok_or_else(|| Blocker::new("waiting for its new pod"))?;
@@ -256,8 +291,8 @@ impl<'a> Group<'a> {
         let is_unused =
             |it: &Volume| self.has_begun(server) && pod.node.is_none() && it.created > pod.created;
         let mut claims = Vec::from_iter(self.claims(server));
-        claims.retain(|(_, it)| {
-            !it.terminating && (self.is_left_alone(server, it) || !is_unused(it))
+        claims.retain(|(_, volume)| {
+            !volume.terminating && (self.is_left_alone(server, volume) || !is_unused(volume))
         });
         // The PVC that is deleted last names the other, so that the operator continues after a
         // crash in between.
@@ -299,7 +334,8 @@ pub fn plan(
     }
     let PlanContext { desired, inventory, servers, ages, is_job_refused, .. } = *context;
     let is_proven = rollout.last_good.as_deref() == Some(context.target_name);
-    let (storage, unproven) = (&desired.storage, Some(context.target).filter(|_| !is_proven));
+    let storage = &desired.storage;
+    let unproven = Some(context.target).filter(|_| !is_proven);
     let group =
         Group { desired, storage, inventory, servers, ages, unproven, pool: None, is_job_refused };
     let is_idle = is_idle && context.formed && desired.problem.is_none();

@@ -65,8 +65,9 @@ pub fn create(
         return;
     }
     let has_metadata = !storage.data.labels.is_empty() || !storage.data.annotations.is_empty();
-    let waiting =
-        servers.iter().filter(|it| it.has_no_node() || has_metadata && it.create_error.is_some());
+    let waiting = servers
+        .iter()
+        .filter(|server| server.has_no_node() || (has_metadata && server.create_error.is_some()));
     let claims = waiting.filter_map(|server| of(server, storage, inventory)).flatten();
     let missing = claims.filter(|claim| !volumes.contains_key(&claim.key.name));
     builder.steps.extend(missing.map(|claim| Step::Apply(claim.if_absent())));
@@ -80,17 +81,17 @@ pub fn report_zones(
     builder: &mut PlanBuilder,
 ) {
     let Ok(volumes) = &inventory.group.volumes else { return };
-    let affected = servers.iter().filter(|it| {
-        it.has_volume_elsewhere()
-            && it.lost_node.is_none()
-            && !it.member.is_of_site()
-            && !has_original_claims(inventory, &it.member)
+    let affected = servers.iter().filter(|server| {
+        server.has_volume_elsewhere()
+            && server.lost_node.is_none()
+            && !server.member.is_of_site()
+            && !has_original_claims(inventory, &server.member)
     });
     for server in affected {
         let mut claims = storage.claims(&server.member.pod).map(|(name, _)| name);
         let bound_early = claims.find(|name| {
-            let volume = volumes.get(name).filter(|it| it.may_have_data);
-            volume.is_some_and(|it| !it.annotations.contains_key(SELECTED_NODE))
+            let volume = volumes.get(name).filter(|volume| volume.may_have_data);
+            volume.is_some_and(|volume| !volume.annotations.contains_key(SELECTED_NODE))
         });
         let Some((claim, zone)) = bound_early.zip(server.member.zone.as_ref()) else { continue };
         let message = format!(

@@ -59,6 +59,17 @@ pub struct Unproven {
     pub cause: String,
 }
 
+/// What a server would start with on another node.
+#[derive(Clone, Copy)]
+struct NextPod<'a> {
+    /// The pod template.
+    template: &'a Value,
+    /// The parsed spec of that template.
+    spec: &'a PodSpec,
+    /// The templates of its PVCs.
+    claim_templates: &'a [Value],
+}
+
 /// A Job that looks for a node, and what the nodes and volumes show without it.
 struct Search {
     job: Object,
@@ -94,7 +105,8 @@ impl NodeProbes<'_> {
     pub fn clean_up_others(&self) -> impl Iterator<Item = Step> {
         let name_of = |it: &Server| names::node_probe(&self.desired.name, &it.member.pod);
         let all = self.inventory.spares.probes.keys().cloned();
-        let others = all.filter(move |name| self.servers.iter().all(|it| name_of(it) != *name));
+        let others =
+            all.filter(move |name| self.servers.iter().all(|server| name_of(server) != *name));
         others.filter_map(|name| self.delete(name))
     }
 
@@ -123,29 +135,31 @@ impl NodeProbes<'_> {
                 cause: format!("failed to read the storage classes and volumes: {error}"),
             })?;
         let pod = PodSpec::deserialize(&template["spec"]).unwrap_or_default();
-        let avoiding = |voters: &[&Server]| {
-            self.search(server, (template, &pod), (supply.as_ref(), templates), voters)
-        };
+        let next = NextPod { template, spec: &pod, claim_templates: templates };
+        let avoiding = |voters: &[&Server]| self.search(server, next, supply.as_ref(), voters);
         // With sites, the other sites have the majority.
         let counts = self.pool.is_none() && !self.desired.sites.are_set();
         let voters = Vec::from_iter(self.servers.iter().filter(|it| it.has_vote && counts));
         // A node without a voter comes first. An autoscaler adds one only for a pod that needs it.
         let mut search = avoiding(&voters);
-        let is_promising = matches!(
-            self.inventory.spares.probes.get(&search.job.key.name),
-            Some(Ok(Some(it))) if is_same(it, &search.job) && (it.expects_node || it.node.is_some())
-        );
-        if waited >= if is_promising { NEW_NODE } else { RETRIES } {
+        let is_promising = match self.inventory.spares.probes.get(&search.job.key.name) {
+            Some(Ok(Some(probe))) => {
+                is_same(probe, &search.job) && (probe.expects_node || probe.node.is_some())
+            }
+            _ => false,
+        };
+        let patience = if is_promising { NEW_NODE } else { RETRIES };
+        if waited >= patience {
             search = avoiding(&voters_to_avoid(server, &voters, &pod, self.inventory));
         }
-        let mut unproven =
-            match (self.check_job(server, search.job, search.has_node), search.lacking) {
-                (checked, Some(cause)) => {
-                    Unproven { step: checked.err().and_then(|it| it.step), cause }
-                }
-                (Err(unproven), None) => unproven,
-                (Ok(()), None) => return Ok(()),
-            };
+        let checked = self.check_job(server, search.job, search.has_node);
+        let mut unproven = if let Some(cause) = search.lacking {
+            Unproven { step: checked.err().and_then(|unproven| unproven.step), cause }
+        } else if let Err(unproven) = checked {
+            unproven
+        } else {
+            return Ok(());
+        };
         if search.is_skewed && !search.has_node {
             unproven.cause += "; the remaining nodes would violate a topology spread constraint";
         }
@@ -156,10 +170,11 @@ impl NodeProbes<'_> {
     fn search(
         &self,
         server: &Server,
-        (template, pod): (&Value, &PodSpec),
-        (supply, templates): (Option<&VolumeSupply>, &[Value]),
+        next: NextPod<'_>,
+        supply: Option<&VolumeSupply>,
         avoided: &[&Server],
     ) -> Search {
+        let NextPod { template, spec: pod, claim_templates: templates } = next;
         let mut labels = server.pod.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
         let new = BTreeMap::<String, String>::deserialize(&template["metadata"]["labels"]);
         labels.extend(new.unwrap_or_default());
@@ -170,10 +185,11 @@ impl NodeProbes<'_> {
         let mut nodes = Vec::from_iter(self.inventory.nodes.all.iter().filter(|(name, node)| {
             node.admits(name, pod)
                 && node.is_available_to(pod)
-                && avoided.iter().all(|it| it.node() != Some(name))
+                && avoided.iter().all(|other| other.node() != Some(name))
         }));
-        let is_spread = |(_, node): &(_, &Node)| full.iter().all(|it| it.allow(node));
-        let (has_node, is_skewed) = (nodes.iter().any(is_spread), !nodes.iter().all(is_spread));
+        let is_spread = |(_, node): &(_, &Node)| full.iter().all(|domains| domains.allow(node));
+        let has_node = nodes.iter().any(is_spread);
+        let is_skewed = !nodes.iter().all(is_spread);
         // A Job that is tied to the nodes with volumes would be spread over only those.
         nodes.retain(is_spread);
         let mut needs = Needs::default();
@@ -190,7 +206,7 @@ impl NodeProbes<'_> {
             // A quota that refuses the Job's PVCs must not keep an autoscaler from seeing its pod.
             _ if nodes.is_empty() => {}
             Some(supply) => {
-                lacking = self.add_volumes(server, (supply, templates), &nodes, &mut needs)
+                lacking = self.add_volumes(server, supply, templates, &nodes, &mut needs);
             }
             None if server.claims(self.inventory).all(|(_, it)| it.is_provisioned()) => {
                 needs.claims = templates.to_vec();
@@ -204,7 +220,7 @@ impl NodeProbes<'_> {
         }
         // The scheduler may know better which nodes match the pod, but it has seen no volumes.
         let is_hand_made =
-            |it: &Value| supply.iter().any(|supply| !supply.provisions(supply.class_of(it)));
+            |claim: &Value| supply.iter().any(|supply| !supply.provisions(supply.class_of(claim)));
         if nodes.is_empty() && templates.iter().any(is_hand_made) {
             lacking = Some(NO_NODE.to_owned());
         }
@@ -216,20 +232,23 @@ impl NodeProbes<'_> {
     fn add_volumes<'a>(
         &self,
         server: &Server,
-        (supply, templates): (&VolumeSupply, &[Value]),
+        supply: &VolumeSupply,
+        templates: &[Value],
         nodes: &[(&'a String, &Node)],
         needs: &mut Needs<'a>,
     ) -> Option<String> {
         let with_volumes = |templates: &[&Value]| {
-            let claims = Vec::from_iter(templates.iter().map(|it| self.claim(server, it)));
+            let claims =
+                Vec::from_iter(templates.iter().map(|template| self.claim(server, template)));
             let claims = Vec::from_iter(&claims);
             let nodes = nodes.iter().filter(|(name, node)| supply.has_volumes(&claims, name, node));
             Vec::from_iter(nodes.map(|&(name, _)| name.as_str()).take(NODES_MAX))
         };
+        let needs_provisioner = |template: &&Value| {
+            supply.provisions(supply.class_of(template)) && with_volumes(&[template]).is_empty()
+        };
         let (provisioned, hand_made): (Vec<&Value>, Vec<&Value>) =
-            (templates.iter()).partition(|it| {
-                supply.provisions(supply.class_of(it)) && with_volumes(&[it]).is_empty()
-            });
+            templates.iter().partition(needs_provisioner);
         needs.claims = provisioned.into_iter().cloned().collect();
         let problem = match supply.class_of(hand_made.first()?) {
             "" => "there is no default storage class".to_owned(),
@@ -257,7 +276,7 @@ impl NodeProbes<'_> {
         let name = wanted.key.name.clone();
         // The node may have been cordoned or removed since the Job ran.
         let is_outdated = |probe: &VolumeProbe| {
-            let node = probe.node.as_ref().and_then(|it| self.inventory.nodes.all.get(it));
+            let node = probe.node.as_ref().and_then(|name| self.inventory.nodes.all.get(name));
             let has_passed = probe.state == ProbeState::Passed;
             !is_same(probe, &wanted) || node.map_or(has_passed, Node::is_cordoned)
         };
@@ -275,11 +294,13 @@ impl NodeProbes<'_> {
             Some(Err(error)) => (None, Some(format!("failed to read it: {error}"))),
             None => (None, None),
         };
-        let cause = match (has_node, detail) {
-            (true, None) => format!("Job {name} has yet to run on another node"),
-            (true, Some(detail)) => format!("Job {name} has yet to run on another node: {detail}"),
-            (false, None) => NO_NODE.to_owned(),
-            (false, Some(detail)) => format!("{NO_NODE}, and Job {name} waits: {detail}"),
+        let cause = match detail {
+            None if has_node => format!("Job {name} has yet to run on another node"),
+            Some(detail) if has_node => {
+                format!("Job {name} has yet to run on another node: {detail}")
+            }
+            None => NO_NODE.to_owned(),
+            Some(detail) => format!("{NO_NODE}, and Job {name} waits: {detail}"),
         };
         Err(Unproven { step: step.map(Box::new), cause })
     }

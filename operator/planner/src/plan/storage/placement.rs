@@ -23,25 +23,30 @@ pub(super) fn voters_to_avoid<'a>(
     inventory: &Inventory,
 ) -> Vec<&'a Server> {
     let all = &inventory.nodes.all;
-    let others = || voters.iter().copied().filter(|it| it.member != server.member);
-    let is_on_cordoned = |it: &Server| {
-        matches!(it.lost_node, Some(LostNode::Drained(_)))
-            || it.node().and_then(|name| all.get(name)).is_some_and(Node::is_cordoned)
+    let others = || voters.iter().copied().filter(|voter| voter.member != server.member);
+    let is_on_cordoned = |voter: &Server| {
+        matches!(voter.lost_node, Some(LostNode::Drained(_)))
+            || voter.node().and_then(|name| all.get(name)).is_some_and(Node::is_cordoned)
     };
     // The last voter of a pool finds the others gone. Their PVCs are newer than its cordon.
     let own = server.lost_node.as_ref().map_or("", LostNode::name);
-    let own = all.get(own).or_else(|| all.values().find(|it| it.label(HOST_KEY) == Some(own)));
-    let has_moved = |it: &Server| {
+    let own = all.get(own).or_else(|| all.values().find(|node| node.label(HOST_KEY) == Some(own)));
+    let has_moved = |voter: &Server| {
         let since = own.and_then(Node::cordoned_since);
-        since.is_some() && it.claims(inventory).any(|(_, claim)| claim.created > since)
+        since.is_some() && voter.claims(inventory).any(|(_, claim)| claim.created > since)
     };
     let cordoned = all.iter().filter(|(name, node)| node.is_cordoned() && node.admits(name, pod));
-    if others().any(is_on_cordoned) || others().any(has_moved) && cordoned.count() > 1 {
+    let is_pool_drained =
+        others().any(is_on_cordoned) || (others().any(has_moved) && cordoned.count() > 1);
+    if is_pool_drained {
         return Vec::new();
     }
-    let has_majority =
-        |node| others().filter(|it| it.node() == Some(node)).count() >= majority(voters.len());
-    others().filter(|it| !has_moved(it) && it.node().is_some_and(|it| !has_majority(it))).collect()
+    let has_majority = |node: &str| {
+        others().filter(|voter| voter.node() == Some(node)).count() >= majority(voters.len())
+    };
+    let is_avoided =
+        |voter: &&Server| !has_moved(voter) && voter.node().is_some_and(|node| !has_majority(node));
+    others().filter(is_avoided).collect()
 }
 
 /// The domains of a `DoNotSchedule` spread constraint in which one more pod would exceed `maxSkew`.
@@ -69,24 +74,25 @@ impl<'a> FullDomains<'a> {
             let keys = constraint.match_label_keys.iter().flatten();
             let own = keys.filter_map(|key| Some((key.clone(), labels.get(key)?.clone())));
             selector.match_labels.get_or_insert_default().extend(own);
-            let selector = Selector::try_from(selector).ok().filter(|it| it.matches(labels))?;
+            let selector =
+                Selector::try_from(selector).ok().filter(|selector| selector.matches(labels))?;
             let key = constraint.topology_key.as_str();
             let domain = |name: &str| {
                 let node = inventory.nodes.all.get(name)?;
-                let counts = constraints.clone().all(|it| node.label(&it.topology_key).is_some())
-                    && (constraint.node_affinity_policy.as_deref() == Some("Ignore")
-                        || node.is_selected_by(name, pod))
-                    && (constraint.node_taints_policy.as_deref() != Some("Honor")
-                        || node.is_available_to(pod));
-                node.label(key).filter(|_| counts)
+                let has_keys =
+                    constraints.clone().all(|each| node.label(&each.topology_key).is_some());
+                let passes_affinity = constraint.node_affinity_policy.as_deref() == Some("Ignore")
+                    || node.is_selected_by(name, pod);
+                let passes_taints = constraint.node_taints_policy.as_deref() != Some("Honor")
+                    || node.is_available_to(pod);
+                node.label(key).filter(|_| has_keys && passes_affinity && passes_taints)
             };
             let domains = inventory.nodes.all.keys().filter_map(|name| domain(name));
             let mut pods = BTreeMap::from_iter(domains.map(|domain| (domain, Vec::new())));
             let groups = [&inventory.group, &inventory.pools.observers];
             for (name, other) in groups.into_iter().flat_map(|group| group.pods.iter().flatten()) {
                 let is_counted = !other.terminating && selector.matches(&other.labels);
-                if let Some(domain) = other.node.as_deref().filter(|_| is_counted).and_then(domain)
-                {
+                if is_counted && let Some(domain) = other.node.as_deref().and_then(domain) {
                     pods.entry(domain).or_default().push(name.as_str());
                 }
             }

@@ -12,7 +12,7 @@
 
 use serde_json::{Value, json};
 
-use super::volume_probe::{self, Probe};
+use super::volume_probe::{self, Pending, Probe};
 use crate::crd::spec::{Claim, Storage};
 use crate::model::drift;
 use crate::model::quorum::ServerId;
@@ -35,6 +35,25 @@ pub struct ClassChange<'a> {
     pub observed: &'a ObservedServers,
     /// The servers.
     pub servers: &'a [Server],
+}
+
+/// An existing PVC of a server.
+struct ServerClaim<'a> {
+    name: String,
+    /// What the spec requests for it.
+    requested: &'a Claim,
+    /// The PVC as it was read.
+    volume: &'a Volume,
+}
+
+impl ServerClaim<'_> {
+    fn has_other_class(&self) -> bool {
+        has_other_class(self.volume, self.requested)
+    }
+
+    fn delete(&self) -> Step {
+        Step::delete_claim(&self.name, self.volume)
+    }
 }
 
 /// What a change does next.
@@ -82,32 +101,34 @@ impl<'a> ClassChange<'a> {
     /// last.
     pub fn next(&self, leader: Option<ServerId>) -> Option<&'a Server> {
         let left = self.servers.iter().filter(|server| self.must_move(server));
-        left.min_by_key(|it| (!self.has_begun(it), it.is_up(), Some(it.member.id) == leader))
+        left.min_by_key(|server| {
+            let is_leader = Some(server.member.id) == leader;
+            (!self.has_begun(server), server.is_up(), is_leader)
+        })
     }
 
     /// Whether a PVC of the server has another class, or the server has begun to move.
     pub fn needs_new_volumes(&self, server: &Server) -> bool {
-        self.has_begun(server)
-            || self.claims(server).any(|(_, claim, it)| has_other_class(it, claim))
+        self.has_begun(server) || self.claims(server).any(|claim| claim.has_other_class())
     }
 
     /// Whether the server has volumes to lose to the next steps. Those of a deleted pod are lost
     /// already.
     pub fn needs_probe(&self, server: &Server) -> bool {
-        let keeps_one = self.claims(server).any(|(_, _, volume)| !volume.terminating);
+        let keeps_one = self.claims(server).any(|claim| !claim.volume.terminating);
         self.needs_new_volumes(server) && (keeps_one || server.live_pod().is_some())
     }
 
     /// Whether a PVC of the server was deleted, and the server does not have only new ones yet.
     pub fn has_begun(&self, server: &Server) -> bool {
         self.is_losing_volumes(server)
-            || self.claims(server).any(|(_, _, volume)| self.is_left_alone(server, volume))
+            || self.claims(server).any(|claim| self.is_left_alone(server, claim.volume))
     }
 
     /// Whether `volume` has outlived the other volume of its server, which cannot start like that.
     fn is_left_alone(&self, server: &Server, volume: &Volume) -> bool {
         let other = volume.annotations.get(OTHER_CLAIM_ANNOTATION);
-        other.is_some_and(|uid| self.claims(server).all(|(_, _, it)| it.uid != *uid))
+        other.is_some_and(|uid| self.claims(server).all(|claim| claim.volume.uid != *uid))
     }
 
     /// Returns the disruption of moving the next `server`. Without one, the change only has to end.
@@ -126,7 +147,8 @@ impl<'a> ClassChange<'a> {
         (next, is_idle): (&Server, bool),
         probe: &Probe<'_>,
     ) -> Result<Next, Blocker> {
-        let (id, pod) = (next.member.id, &next.member.pod);
+        let id = next.member.id;
+        let pod = &next.member.pod;
         let permit = gate.permit(self.disruption(Some(next)), next)?;
         if !is_idle {
             return Err(Blocker::new("waiting for other changes"));
@@ -137,7 +159,7 @@ impl<'a> ClassChange<'a> {
         if let Err(error) = &self.observed.volumes {
             return Err(Blocker::new(format!("failed to list the PVCs: {error}")));
         }
-        if let Some((step, detail)) = probe.pending(pod, self.storage) {
+        if let Some(Pending { step, detail }) = probe.pending(pod, self.storage) {
             let reason = Reason::StorageClassUnproven;
             return Ok(Next { steps: Vec::from_iter(step), reason, detail });
         }
@@ -145,11 +167,10 @@ impl<'a> ClassChange<'a> {
     }
 
     fn steps(&self, permit: Permit, next: &Server) -> Result<Vec<Step>, Blocker> {
-        let (id, pod) = (next.member.id, &next.member.pod);
-        let is_other = |it: &&Server| it.member != next.member;
-        if let Some(other) =
-            self.servers.iter().filter(is_other).find(|it| self.is_losing_volumes(it))
-        {
+        let id = next.member.id;
+        let pod = &next.member.pod;
+        let mut others = self.servers.iter().filter(|other| other.member != next.member);
+        if let Some(other) = others.find(|other| self.is_losing_volumes(other)) {
             return Err(Blocker::new(format!(
                 "waiting because the PVCs of both {pod} and {} are being deleted",
                 other.member.pod
@@ -171,20 +192,19 @@ impl<'a> ClassChange<'a> {
         };
         // A server cannot start with only one of its volumes. The one that is deleted last names
         // the other, so that a crash in between leaves a reason to continue even after a revert.
-        let mut kept: Vec<_> = self.claims(next).filter(|(_, _, it)| !it.terminating).collect();
-        kept.sort_by_key(|(_, claim, it)| {
-            (self.is_left_alone(next, it), has_other_class(it, claim))
-        });
-        if let [(_, _, first), (name, _, last)] = &kept[..]
-            && !last.annotations.contains_key(OTHER_CLAIM_ANNOTATION)
+        let mut kept: Vec<_> =
+            self.claims(next).filter(|claim| !claim.volume.terminating).collect();
+        kept.sort_by_key(|claim| (self.is_left_alone(next, claim.volume), claim.has_other_class()));
+        if let [first, last] = &kept[..]
+            && !last.volume.annotations.contains_key(OTHER_CLAIM_ANNOTATION)
         {
-            return Ok(vec![name_other_claim(name, last, first)]);
+            return Ok(vec![name_other_claim(&last.name, last.volume, first.volume)]);
         }
         if kept.is_empty() {
             let cause = "it gets empty volumes of the new storage class, and resyncs";
             return Ok(vec![Step::restart_pod(permit, live, cause)]);
         }
-        Ok(kept.iter().map(|(name, _, volume)| Step::delete_claim(name, volume)).collect())
+        Ok(kept.iter().map(ServerClaim::delete).collect())
     }
 
     /// Returns the steps that need no gate, because they affect no data and no running server. They
@@ -194,19 +214,22 @@ impl<'a> ClassChange<'a> {
     pub fn repair(&self, may_restart: bool) -> Vec<Step> {
         let mut steps: Vec<Step> = self.empty_sets().collect();
         for server in self.servers {
-            let unbound = || self.claims(server).filter(|(_, _, volume)| was_never_bound(volume));
-            let set = self.set_of(server).filter(|_| unbound().next().is_some());
-            let Some((key, set)) = set else { continue };
-            if self.is_outdated(set) {
-                let step = Step::orphan(key, set);
-                steps.extend((!steps.contains(&step)).then_some(step));
+            let unbound = || self.claims(server).filter(|claim| was_never_bound(claim.volume));
+            if unbound().next().is_none() {
                 continue;
             }
-            let before = steps.len();
-            let wrong = unbound().filter(|(_, claim, volume)| has_other_class(volume, claim));
-            steps.extend(wrong.map(|(name, _, volume)| Step::delete_claim(&name, volume)));
-            let is_due = may_restart && steps.len() > before && server.is_known_down();
-            if let Some(pod) = server.live_pod().filter(|_| is_due) {
+            let Some((key, set)) = self.set_of(server) else { continue };
+            if self.is_outdated(set) {
+                let step = Step::orphan(key, set);
+                if !steps.contains(&step) {
+                    steps.push(step);
+                }
+                continue;
+            }
+            let wrong = Vec::from_iter(unbound().filter(ServerClaim::has_other_class));
+            steps.extend(wrong.iter().map(ServerClaim::delete));
+            let is_due = may_restart && !wrong.is_empty() && server.is_known_down();
+            if is_due && let Some(pod) = server.live_pod() {
                 let cause = "its PVC was never bound, and has another storage class";
                 steps.push(Step::replace_idle(&server.member, pod, cause));
             }
@@ -218,12 +241,13 @@ impl<'a> ClassChange<'a> {
     /// deleted first. If the spec names no class, only this moment shows that they are outdated.
     pub fn create(&self, object: Object) -> Vec<Step> {
         let servers = self.servers.iter().filter(|server| set_key(server) == object.key);
-        let unusable = servers.flat_map(|server| self.claims(server)).filter(|(_, claim, it)| {
-            was_never_bound(it)
-                && (claim.storage_class_name.is_none() || has_other_class(it, claim))
-        });
-        let steps: Vec<Step> =
-            unusable.map(|(name, _, it)| Step::delete_claim(&name, it)).collect();
+        let is_unusable = |claim: &ServerClaim<'_>| {
+            let may_differ =
+                claim.requested.storage_class_name.is_none() || claim.has_other_class();
+            was_never_bound(claim.volume) && may_differ
+        };
+        let unusable = servers.flat_map(|server| self.claims(server)).filter(is_unusable);
+        let steps: Vec<Step> = unusable.map(|claim| claim.delete()).collect();
         if steps.is_empty() { vec![Step::Apply(object.if_absent())] } else { steps }
     }
 
@@ -233,15 +257,15 @@ impl<'a> ClassChange<'a> {
     }
 
     fn is_losing_volumes(&self, server: &Server) -> bool {
-        self.claims(server).any(|(_, _, volume)| volume.terminating)
+        self.claims(server).any(|claim| claim.volume.terminating)
     }
 
-    /// Returns the existing PVCs of the server, each with its name and what the spec requests.
-    fn claims(&self, server: &Server) -> impl Iterator<Item = (String, &'a Claim, &'a Volume)> {
+    /// Returns the existing PVCs of the server.
+    fn claims(&self, server: &Server) -> impl Iterator<Item = ServerClaim<'a>> {
         let volumes = self.observed.volumes.as_ref().ok();
-        self.storage.claims(&server.member.pod).filter_map(move |(name, claim)| {
+        self.storage.claims(&server.member.pod).filter_map(move |(name, requested)| {
             let volume = volumes?.get(&name)?;
-            Some((name, claim, volume))
+            Some(ServerClaim { name, requested, volume })
         })
     }
 
@@ -263,7 +287,7 @@ impl<'a> ClassChange<'a> {
     /// Returns the deletions of outdated StatefulSets that have no servers.
     fn empty_sets(&self) -> impl Iterator<Item = Step> {
         let empty = self.sets().filter(|(key, set)| {
-            drift::replicas(set) == 0 && self.servers.iter().all(|it| set_key(it) != **key)
+            drift::replicas(set) == 0 && self.servers.iter().all(|server| set_key(server) != **key)
         });
         empty.filter(|(_, set)| self.is_outdated(set)).map(|(key, set)| Step::orphan(key, set))
     }

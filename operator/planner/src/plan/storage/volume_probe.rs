@@ -29,6 +29,14 @@ pub struct Probe<'a> {
     pub wanted: Option<Object>,
 }
 
+/// Why a server still waits for its probe.
+pub struct Pending {
+    /// The step that creates the Job, if it is missing.
+    pub step: Option<Step>,
+    /// What the server waits for, as a clause.
+    pub detail: String,
+}
+
 impl Probe<'_> {
     /// Returns the deletion of a Job for another server or other volumes, or for none.
     pub fn clean_up(&self) -> Option<Step> {
@@ -39,10 +47,10 @@ impl Probe<'_> {
             .then(|| Step::delete(key, &objects::version(&probe.job)))
     }
 
-    /// Returns the next step and a clause about the wait, until the volumes of `storage` are proven
-    /// for the server in `pod`.
-    pub fn pending(&self, pod: &str, storage: &Storage) -> Option<(Option<Step>, String)> {
-        let (wanted, name) = (self.wanted.as_ref()?, &self.name);
+    /// Returns what is pending, until the volumes of `storage` are proven for the server in `pod`.
+    pub fn pending(&self, pod: &str, storage: &Storage) -> Option<Pending> {
+        let wanted = self.wanted.as_ref()?;
+        let name = &self.name;
         let mut claims = storage.claims(pod);
         let tree_bytes = self.observed.tree_bytes();
         let too_small = claims.find_map(|(name, claim)| {
@@ -51,7 +59,7 @@ impl Probe<'_> {
             mistakes::in_size(&field, claim, if is_data { tree_bytes } else { 0 })
         });
         if let Some(mistake) = too_small {
-            return Some((None, mistake));
+            return Some(Pending { step: None, detail: mistake });
         }
         let (step, cause) = match self.observed.probes.get(name) {
             Some(Ok(None)) => (Some(Step::Create(wanted.clone())), None),
@@ -75,7 +83,7 @@ impl Probe<'_> {
             classes.join(" and "),
             cause.map(|cause| format!(": {cause}")).unwrap_or_default()
         );
-        Some((step, detail))
+        Some(Pending { step, detail })
     }
 
     fn is_wanted(&self, probe: &VolumeProbe) -> bool {
@@ -92,7 +100,10 @@ pub(super) fn is_same(probe: &VolumeProbe, wanted: &Object) -> bool {
 /// Whether `owner` has a probe among `observed`, or may have one.
 pub fn may_exist(observed: &ObservedServers, owner: &str) -> bool {
     let mut probes = observed.probes.values();
-    probes.any(|read| read.as_ref().map_or(true, |it| it.iter().any(|it| is_owned(it, owner))))
+    probes.any(|read| match read {
+        Ok(probe) => probe.as_ref().is_some_and(|probe| is_owned(probe, owner)),
+        Err(_) => true,
+    })
 }
 
 /// Returns the classes that the status records. It records none while a probe has outlived a lost

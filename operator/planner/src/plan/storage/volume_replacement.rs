@@ -28,7 +28,8 @@ pub fn change<'a>(
     inventory: &'a Inventory,
     servers: &'a [Server],
 ) -> Option<ClassChange<'a>> {
-    let (owner, storage) = (&desired.uid, &desired.storage);
+    let owner = &desired.uid;
+    let storage = &desired.storage;
     let change = ClassChange { owner, storage, observed: &inventory.group, servers };
     (desired.classes.changing && (servers.is_empty() || !change.is_complete())).then_some(change)
 }
@@ -61,13 +62,15 @@ pub fn plan(
              data. Set spec.replicas to 3 until the change is complete, or revert the change.";
         return builder.wait(Reason::StorageElsewhere, message);
     }
-    let (gate, server) = (rollout.gate(context), change.next(leader(context)));
+    let gate = rollout.gate(context);
+    let server = change.next(leader(context));
     let next = gate.restrictions.check(change.disruption(server), server).and_then(|()| {
         let server = server.ok_or_else(|| Blocker::new("waiting for all servers to come up"))?;
         // Recreating a StatefulSet would drop its request for a restart. However, a server with one
         // of its two volumes cannot start, and that restart waits for it.
-        let is_free = change.has_begun(server) && server.is_stopped()
-            || !context.servers.iter().any(|it| restart_requests::is_pending(context, it));
+        let cannot_start = change.has_begun(server) && server.is_stopped();
+        let is_restart_pending = |other: &Server| restart_requests::is_pending(context, other);
+        let is_free = cannot_start || !context.servers.iter().any(is_restart_pending);
         change.advance(&gate, (server, may_act && is_idle && is_free), &probe)
     });
     let left = next.as_ref().map_or_else(Blocker::left, |_| Duration::MAX);
@@ -77,12 +80,14 @@ pub fn plan(
 }
 
 fn probe<'a>(context: &PlanContext<'a>, change: Option<&ClassChange<'_>>) -> Probe<'a> {
-    let (desired, name) = (context.desired, names::volume_probe(&context.desired.name));
-    let next = change.and_then(|it| it.next(leader(context)).filter(|next| it.needs_probe(next)));
+    let desired = context.desired;
+    let name = names::volume_probe(&context.desired.name);
+    let next = change
+        .and_then(|change| change.next(leader(context)).filter(|next| change.needs_probe(next)));
     let revision = context.last_good.revision.as_ref().unwrap_or(context.target);
-    let wanted = next
-        .filter(|_| !desired.unchecked.contains(UNCHECKED))
-        .map(|it| volume_probe::job(desired, &name, &it.member, revision, &desired.storage));
+    let wanted = next.filter(|_| !desired.unchecked.contains(UNCHECKED)).map(|server| {
+        volume_probe::job(desired, &name, &server.member, revision, &desired.storage)
+    });
     Probe { name, owner: &desired.uid, observed: &context.inventory.group, wanted }
 }
 
@@ -90,29 +95,43 @@ fn leader(context: &PlanContext<'_>) -> Option<ServerId> {
     context.view.leader_view().map(|leader_view| leader_view.leader)
 }
 
-/// Returns a server whose deleted PVCs may have the last copy of the data, with a warning. The
-/// other voters can fail between the deletion of a server's PVCs and its restart.
-pub fn last_copy<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
-    let has_quorum = matches!(context.view, QuorumView::Healthy(_) | QuorumView::Unsettled { .. });
-    on_deleted_volume(context).filter(|(server, _)| !has_quorum && server.may_have_formed())
+/// A server whose PVC is being deleted. Its data lasts only as long as its pod.
+pub struct DeletedVolume<'a> {
+    /// The server.
+    pub server: &'a Server,
+    /// The warning for the user, without a full stop.
+    pub warning: String,
 }
 
-fn on_deleted_volume<'a>(context: &PlanContext<'a>) -> Option<(&'a Server, String)> {
+/// Returns a server whose deleted PVCs may have the last copy of the data. The other voters can
+/// fail between the deletion of a server's PVCs and its restart.
+pub fn last_copy<'a>(context: &PlanContext<'a>) -> Option<DeletedVolume<'a>> {
+    let has_quorum = matches!(context.view, QuorumView::Healthy(_) | QuorumView::Unsettled { .. });
+    on_deleted_volume(context).filter(|deleted| !has_quorum && deleted.server.may_have_formed())
+}
+
+fn on_deleted_volume<'a>(context: &PlanContext<'a>) -> Option<DeletedVolume<'a>> {
     let Desired { classes, replace_volumes, .. } = context.desired;
     let is_replacing = classes.changing || !replace_volumes.is_empty();
-    let mut servers = context.servers.iter().filter(|_| is_replacing);
-    servers.find_map(|server| Some((server, context.deleted_volume_warning(server)?)))
+    if !is_replacing {
+        return None;
+    }
+    context.servers.iter().find_map(|server| {
+        let warning = context.deleted_volume_warning(server)?;
+        Some(DeletedVolume { server, warning })
+    })
 }
 
 /// Removes every restart that would delete the last copy of the data, and warns about a server
 /// that keeps running on deleted PVCs.
 pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuilder) {
-    let restarts =
-        |step: &Step, server: &Server| step.restart().is_some_and(|it| it.pod == server.member.pod);
-    if let Some((server, _)) = last_copy(context) {
+    let restarts = |step: &Step, server: &Server| {
+        step.restart().is_some_and(|restart| restart.pod == server.member.pod)
+    };
+    if let Some(DeletedVolume { server, .. }) = last_copy(context) {
         builder.steps.retain(|step| !restarts(step, server));
     }
-    if let Some((server, warning)) = on_deleted_volume(context)
+    if let Some(DeletedVolume { server, warning }) = on_deleted_volume(context)
         && !builder.steps.iter().any(|step| restarts(step, server))
     {
         let reason = match context.restrictions().check(Disruption::BegunMove, Some(server)) {
@@ -128,12 +147,14 @@ pub fn protect_deleted_volumes(context: &PlanContext<'_>, builder: &mut PlanBuil
 fn may_act(context: &PlanContext<'_>, rollout: &RolloutState) -> bool {
     let PlanContext { desired, inventory, last_good, .. } = *context;
     // The status must have the change first. A revert would otherwise not look like an edit.
-    inventory.recorded.storage.as_ref() == Some(&desired.classes)
+    let is_recorded = inventory.recorded.storage.as_ref() == Some(&desired.classes);
+    // A StatefulSet may be the last copy of the revision that it must be recreated with.
+    let is_revision_stored = last_good.stored_name.as_ref().is_none_or(|name| {
+        inventory.group.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
+    });
+    is_recorded
         && context.formed
         && desired.problem.is_none()
         && !rollout.suspects_write_loss()
-        // A StatefulSet may be the last copy of the revision that it must be recreated with.
-        && last_good.stored_name.as_ref().is_none_or(|name| {
-            inventory.group.revisions.as_ref().is_ok_and(|stored| stored.contains_key(name))
-        })
+        && is_revision_stored
 }

@@ -62,12 +62,12 @@ pub fn plan(
             continue;
         };
         let key = ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() };
-        let is_already_patched =
-            builder.steps.iter().any(|it| matches!(it, Step::Patch { key: k, .. } if *k == key));
-        if let Some((patch, purpose)) =
-            claim_patch(desired, volume, size).filter(|_| !is_already_patched && is_valid)
-        {
-            builder.step(Step::Patch { key, patch, purpose: Purpose::Other(purpose) });
+        let is_already_patched = builder
+            .steps
+            .iter()
+            .any(|step| matches!(step, Step::Patch { key: patched, .. } if *patched == key));
+        if is_valid && !is_already_patched {
+            builder.steps.extend(claim_patch(desired, key, volume, size));
         }
         if is_smaller(volume, wanted) {
             let detail = volume.resize_problem.as_ref().map(|detail| format!(": {detail}"));
@@ -85,9 +85,10 @@ pub fn plan(
         return Resize::Done;
     }
     let restart = (!to_restart.is_empty()).then(|| {
-        let window = match desired.rollout.windows.is_empty() {
-            true => "",
-            false => " Also change spec.rollout.skipWindowNonce, or it waits for a window.",
+        let window = if desired.rollout.windows.is_empty() {
+            ""
+        } else {
+            " Also change spec.rollout.skipWindowNonce, or it waits for a window."
         };
         format!(
             " Some drivers grow a file system only when its pod restarts. If this lasts for two \
@@ -117,7 +118,7 @@ pub fn plan_for_former_members(
     if rollout.suspects_write_loss() {
         return;
     }
-    for (name, volume, member) in former_member_claims(inventory) {
+    for FormerClaim { name, volume, member } in former_member_claims(inventory) {
         match volume.left {
             None => builder.step(Step::Patch {
                 key: ObjectKey { kind: Kind::PersistentVolumeClaim, name: name.clone() },
@@ -140,33 +141,40 @@ pub fn plan_for_former_members(
 /// before that, it could have only one of its two volumes and fail to start.
 pub fn is_pending_deletion(pod: &str, inventory: &Inventory) -> bool {
     former_member_claims(inventory)
-        .any(|(_, volume, member)| member.pod == pod && volume.left == Some(WhenScaled::Delete))
+        .any(|claim| claim.member.pod == pod && claim.volume.left == Some(WhenScaled::Delete))
 }
 
-/// Returns the PVCs of removed servers, each with its former member.
-fn former_member_claims(
-    inventory: &Inventory,
-) -> impl Iterator<Item = (&String, &Volume, &Member)> {
+/// A PVC of a removed server.
+struct FormerClaim<'a> {
+    name: &'a String,
+    volume: &'a Volume,
+    member: &'a Member,
+}
+
+/// Returns the PVCs of removed servers.
+fn former_member_claims(inventory: &Inventory) -> impl Iterator<Item = FormerClaim<'_>> {
     let table = inventory.members().map(|stored| &stored.table);
     inventory.group.volumes.iter().flatten().filter_map(move |(name, volume)| {
         let is_owner = |member: &&Member| {
             names::pod(name) == Some(&member.pod) && volume.member_id == Some(member.id.0)
         };
-        let table = table.filter(|it| volume.ensemble_id.as_ref() == Some(&it.ensemble_id))?;
-        Some((name, volume, table.former.iter().find(is_owner)?))
+        let table =
+            table.filter(|table| volume.ensemble_id.as_ref() == Some(&table.ensemble_id))?;
+        let member = table.former.iter().find(is_owner)?;
+        Some(FormerClaim { name, volume, member })
     })
 }
 
-/// Returns the patch that makes a PVC match the spec, and the verb that describes it.
-fn claim_patch(desired: &Desired, volume: &Volume, size: &str) -> Option<(Value, &'static str)> {
+/// Returns the step that makes the PVC `key` match the spec, if it differs.
+fn claim_patch(desired: &Desired, key: ObjectKey, volume: &Volume, size: &str) -> Option<Step> {
     let storage = &desired.storage.data;
     let lacks = |wanted: &BTreeMap<String, String>, has: &BTreeMap<String, String>| {
         wanted.iter().any(|(name, value)| has.get(name) != Some(value))
     };
     // The API server does not allow an unbound PVC to expand. A request that was too large to
     // satisfy may be lowered again, as long as it stays above the current capacity.
-    let (requested, has) =
-        (quantity(&volume.requested), volume.capacity.as_deref().and_then(quantity));
+    let requested = quantity(&volume.requested);
+    let has = volume.capacity.as_deref().and_then(quantity);
     let wanted = quantity(size);
     let grows = has.is_some()
         && requested.is_some()
@@ -194,7 +202,8 @@ fn claim_patch(desired: &Desired, volume: &Volume, size: &str) -> Option<(Value,
     if grows {
         patch["spec"]["resources"]["requests"]["storage"] = json!(size);
     }
-    Some((patch, if grows { "expand" } else { "label" }))
+    let purpose = Purpose::Other(if grows { "expand" } else { "label" });
+    Some(Step::Patch { key, patch, purpose })
 }
 
 /// Whether a bound PVC has less capacity than `wanted`. An unbound PVC has no capacity yet.

@@ -51,12 +51,14 @@ impl Rotation<'_> {
     pub fn advance(&self, target: &CertificateSecret) -> Result<Option<Step>, Wait> {
         let Some(leaf) = &target.leaf else { return Ok(None) };
         let copy = Keys::Copy(target.object.clone());
-        let usable = self.mounted.and_then(|it| Some((it, it.usable_leaf(self.now).ok()?)));
+        let usable =
+            self.mounted.and_then(|mounted| Some((mounted, mounted.usable_leaf(self.now).ok()?)));
         let Some((mounted, current)) = usable else {
             // No server can connect with the present content, so there is no trust to preserve.
             return Ok(self.write(&target.authorities, None, copy, "install the certificate"));
         };
-        let (trusted, wanted) = (digests(&mounted.authorities), digests(&target.authorities));
+        let trusted = digests(&mounted.authorities);
+        let wanted = digests(&target.authorities);
         let is_swapped = current.sha256 == leaf.sha256;
         if !self.is_in_use && (!is_swapped || trusted != wanted) {
             return Ok(self.write(&target.authorities, None, copy, "install the certificate"));
@@ -67,8 +69,9 @@ impl Rotation<'_> {
         }
         // After a revert, everyone trusts the wanted CAs already.
         let earlier = mounted.annotation(names::EARLIER_CAS_ANNOTATION);
-        let is_reverted = wanted.iter().all(|it| earlier.split(',').any(|earlier| earlier == it));
-        if let Some(since) = new_ca_since(mounted).filter(|_| !is_reverted) {
+        let is_reverted =
+            wanted.iter().all(|digest| earlier.split(',').any(|earlier| earlier == digest));
+        if !is_reverted && let Some(since) = new_ca_since(mounted) {
             self.wait_for_trust(current, &wanted, since)?;
         }
         if !is_swapped {
@@ -78,9 +81,9 @@ impl Rotation<'_> {
             let has_leaf = |it: &StoreStatus| it.certificate_sha256 == leaf.sha256;
             self.wait_for_members("load the new certificate, before the old CA goes", has_leaf)?;
             let mut sites = self.sites.published(self.desired).into_iter();
-            if let Some((site, _)) =
-                sites.find(|(_, it)| it.is_none_or(|it| it.authorities != wanted))
-            {
+            let lagging = sites
+                .find(|(_, published)| published.is_none_or(|state| state.authorities != wanted));
+            if let Some((site, _)) = lagging {
                 let message = format!("Waiting for site {site} to use the new CA.");
                 return Err(Wait::new(Reason::CertificatesUpdating, message));
             }
@@ -170,7 +173,8 @@ impl Rotation<'_> {
             };
             let differs = |loaded: &Option<StoreStatus>, authorities: &[Authority]| {
                 loaded.as_ref().is_some_and(|loaded| {
-                    mounted.leaf.as_ref().is_some_and(|it| it.sha256 != loaded.certificate_sha256)
+                    let is_other = |leaf: &Leaf| leaf.sha256 != loaded.certificate_sha256;
+                    mounted.leaf.as_ref().is_some_and(is_other)
                         || trusted_by(loaded) != digests(authorities)
                 })
             };
@@ -186,7 +190,8 @@ impl Rotation<'_> {
         let Some(mounted) = self.mounted else { return Vec::new() };
         let version = objects::version(&mounted.object).resource_version;
         let annotate = |server: &Server| {
-            let pod = server.live_pod().filter(|it| it.certificates.as_ref() != Some(&version))?;
+            let pod =
+                server.live_pod().filter(|pod| pod.certificates.as_ref() != Some(&version))?;
             let patch = json!({ "metadata": {
                 "uid": pod.uid,
                 "resourceVersion": pod.resource_version,
@@ -232,10 +237,12 @@ impl Rotation<'_> {
 pub fn waiting_for<'a>(servers: impl Iterator<Item = &'a Server>, what: &str) -> Option<Wait> {
     let describe = |server: &Server| {
         let pod = &server.member.pod;
-        match (reload_error(server), &server.report) {
-            (Some(error), _) => format!("{pod} (it reports: {error})"),
-            (None, None) => format!("{pod} (not responding)"),
-            (None, Some(_)) => pod.clone(),
+        if let Some(error) = reload_error(server) {
+            format!("{pod} (it reports: {error})")
+        } else if server.report.is_none() {
+            format!("{pod} (not responding)")
+        } else {
+            pod.clone()
         }
     };
     let late: Vec<String> = servers.map(describe).collect();

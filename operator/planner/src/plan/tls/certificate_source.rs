@@ -104,7 +104,8 @@ fn request(
     };
     // RSA is the default of cert-manager, and the only type that a default role of Vault signs.
     let key_type = settings.key_type.or_else(|| issued_key_type(certificates));
-    let (key_type, days) = (key_type.unwrap_or(KeyType::Rsa2048), *certificate_lifetime_days);
+    let key_type = key_type.unwrap_or(KeyType::Rsa2048);
+    let days = *certificate_lifetime_days;
     let object = certificate::request(desired, &settings.issuer_ref, key_type, days, hosts);
     let Some(live) = &certificates.request else {
         return Ok(Some(Step::Apply(object.if_absent())));
@@ -127,10 +128,11 @@ fn issued_key_type(certificates: &Certificates) -> Option<KeyType> {
 fn not_issued(name: &str, certificates: &Certificates) -> Wait {
     let conditions = certificates.request.iter().map(|live| &live["status"]["conditions"]);
     let conditions = conditions.filter_map(Value::as_array).flatten();
-    let find = |type_: &str| conditions.clone().find(|it| it["type"] == type_);
+    let find = |type_: &str| conditions.clone().find(|condition| condition["type"] == type_);
     // Only the condition `Issuing` has the issuer's error.
     let failure = find("Issuing").filter(|it| it["status"] == "False");
-    let detail = failure.or_else(|| find("Ready")).and_then(|it| it["message"].as_str());
+    let detail =
+        failure.or_else(|| find("Ready")).and_then(|condition| condition["message"].as_str());
     let detail = detail.unwrap_or("it has reported nothing yet").trim_end_matches('.');
     let message = format!("Waiting for cert-manager to issue Certificate {name}: {detail}.");
     Wait::new(Reason::CertificatePending, message)
@@ -145,7 +147,7 @@ fn issue(
     now: Timestamp,
 ) -> Result<Option<Step>, Wait> {
     let tls = desired.tls.clone().unwrap_or_default();
-    let object = certificate::authority(desired, &tls);
+    let mut object = certificate::authority(desired, &tls);
     let is_shared = desired.sites.are_set();
     let is_usable =
         |it: &CertificateSecret| it.can_issue && objects::is_owned_by_cluster(&it.object, desired);
@@ -157,25 +159,24 @@ fn issue(
         );
         return Err(Wait::new(Reason::SecretMissing, message));
     }
-    let (object, new_ca, renewal) = match secret {
-        Some(secret) => {
-            check_owner(desired, Kind::Secret, &secret.object)?;
-            let renewal = renewal_cause(&tls, secret, &hosts, now);
-            // Each site would make another CA.
-            let rotation = rotation_cause(&tls, secret, now).filter(|_| !is_shared);
-            (object.updating(&secret.object), rotation, renewal)
-        }
-        None => (object, Some("there is none"), None),
-    };
-    let purpose = match (new_ca, renewal) {
-        (Some(cause), _) => format!("create a CA and a certificate, because {cause}"),
-        (None, Some(cause)) => format!("issue a certificate, because {cause}"),
-        (None, None) => {
-            let is_orphan = secret.is_some_and(|it| objects::version(&it.object).is_orphan);
-            let (keys, purpose) = (Keys::Keep, "adopt it".to_owned());
-            let adopt = Step::WriteCertificates(CertificateWrite { object, keys, purpose });
-            return Ok(is_orphan.then_some(adopt));
-        }
+
+    let mut new_ca = Some("there is none");
+    let mut renewal = None;
+    if let Some(secret) = secret {
+        check_owner(desired, Kind::Secret, &secret.object)?;
+        object = object.updating(&secret.object);
+        renewal = renewal_cause(&tls, secret, &hosts, now);
+        // Each site would make another CA.
+        new_ca = rotation_cause(&tls, secret, now).filter(|_| !is_shared);
+    }
+    let purpose = if let Some(cause) = new_ca {
+        format!("create a CA and a certificate, because {cause}")
+    } else if let Some(cause) = renewal {
+        format!("issue a certificate, because {cause}")
+    } else {
+        let is_orphan = secret.is_some_and(|it| objects::version(&it.object).is_orphan);
+        let adopt = CertificateWrite { object, keys: Keys::Keep, purpose: "adopt it".to_owned() };
+        return Ok(is_orphan.then_some(Step::WriteCertificates(adopt)));
     };
     let keys = Keys::Issue(Issue {
         new_ca_days: new_ca.map(|_| tls.ca_lifetime_days),

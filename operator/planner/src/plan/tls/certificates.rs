@@ -47,16 +47,20 @@ pub struct CertificatePlan {
 pub fn plan(
     desired: &Desired,
     inventory: &Inventory,
-    (members, sites): (&[Server], &OtherSites),
-    (in_use, good): (&StagesInUse, Option<Stage>),
+    members: &[Server],
+    sites: &OtherSites,
+    in_use: &StagesInUse,
+    good: Option<Stage>,
     now: Timestamp,
 ) -> Option<CertificatePlan> {
     let mut stages = in_use.stages().chain(good);
     let is_in_use = !in_use.is_complete || stages.clone().any(|stage| !stage.is_plaintext());
     let mut all = stages.clone().chain([Stage::requested(desired.tls.as_ref())]);
     let is_client = all.any(Stage::needs_client_certificate);
+    if desired.tls.is_none() && !is_in_use {
+        return None;
+    }
     let certificates = match inventory.certificates.as_ref()? {
-        _ if desired.tls.is_none() && !is_in_use => return None,
         Ok(certificates) if is_client => &certificates.for_client_use(),
         Ok(certificates) => certificates,
         Err(error) => {
@@ -73,17 +77,18 @@ pub fn plan(
     let members: Vec<&Server> = members.filter(|it| mounts_certificates(it)).collect();
     let may_run_need =
         !in_use.is_complete || stages.clone().any(|it| it.client_auth == ClientAuth::Need);
-    let (client_authorities, client_problem) =
-        client_authorities(desired, certificates, may_run_need);
+    let for_clients = client_authorities(desired, certificates, may_run_need);
     let rotation = Rotation {
         desired,
         mounted,
-        client_authorities: &client_authorities,
+        client_authorities: &for_clients.authorities,
         members: in_use.is_complete.then_some(&members),
         sites,
         // A site that has not found the ensemble has no trust to preserve. Its CA may be the cause.
         is_in_use: is_in_use
-            && !inventory.members().is_some_and(|it| site::is_waiting(&it.table, inventory)),
+            && !inventory
+                .members()
+                .is_some_and(|stored| site::is_waiting(&stored.table, inventory)),
         has_tls_clients: stages.any(|stage| stage.client != ClientTlsMode::Disabled),
         now,
     };
@@ -103,7 +108,7 @@ pub fn plan(
         let message = "Waiting until the servers have a certificate that allows clientAuth.";
         plan.progress.clone().unwrap_or_else(|| Wait::new(Reason::CertificatesUpdating, message))
     });
-    plan.problem = plan.problem.or(client_problem).or(replacing);
+    plan.problem = plan.problem.or(for_clients.problem).or(replacing);
     Some(plan)
 }
 
@@ -150,30 +155,42 @@ fn follow_source(rotation: &Rotation<'_>, source: SourcePlan<'_>, plan: &mut Cer
     }
 }
 
-/// Returns the further CAs for client certificates. If their Secret is unusable, the result has the
-/// CAs that the servers have now, and the problem.
+/// The further CAs for client certificates.
+struct ClientAuthorities {
+    /// The CAs to mount. If there is a problem, they are those that the servers have now.
+    authorities: Vec<Authority>,
+    /// Why the Secret in the spec is unusable.
+    problem: Option<Wait>,
+}
+
 fn client_authorities(
     desired: &Desired,
     certificates: &Certificates,
     may_run_need: bool,
-) -> (Vec<Authority>, Option<Wait>) {
+) -> ClientAuthorities {
     let mounted = certificates.mounted.iter().flat_map(|mounted| {
         let own = digests(&mounted.authorities);
-        mounted.client_authorities.iter().filter(move |it| !own.contains(&it.sha256))
+        mounted.client_authorities.iter().filter(move |authority| !own.contains(&authority.sha256))
     });
-    let Some(tls) = &desired.tls else { return (mounted.cloned().collect(), None) };
+    let Some(tls) = &desired.tls else {
+        return ClientAuthorities { authorities: mounted.cloned().collect(), problem: None };
+    };
     let Some(name) = &tls.client.ca_secret_name else {
         // Until its restart, a server with `Need` would otherwise refuse every client of those CAs.
         let is_kept = may_run_need && desired.servers.tls.client_auth != ClientAuth::Need;
-        return (mounted.filter(|_| is_kept).cloned().collect(), None);
+        let authorities = if is_kept { mounted.cloned().collect() } else { Vec::new() };
+        return ClientAuthorities { authorities, problem: None };
     };
     let (reason, problem) = match &certificates.client_ca {
         Some(secret) if !secret.authorities.is_empty() => {
-            return (secret.authorities.clone(), None);
+            return ClientAuthorities { authorities: secret.authorities.clone(), problem: None };
         }
         Some(_) => (Reason::CertificateInvalid, format!("has no PEM certificate in {CA_KEY}")),
         None => (Reason::CertificatePending, "does not exist".to_owned()),
     };
     let message = format!("Secret {name} from spec.tls.client.caSecretName {problem}.");
-    (mounted.cloned().collect(), Some(Wait::new(reason, message)))
+    ClientAuthorities {
+        authorities: mounted.cloned().collect(),
+        problem: Some(Wait::new(reason, message)),
+    }
 }

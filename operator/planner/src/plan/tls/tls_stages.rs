@@ -20,11 +20,20 @@ use crate::observed::inventory::{Inventory, Kind, ObservedServers};
 use crate::observed::server::Server;
 use crate::plan::revisions::LastGood;
 
+/// A pod, or a StatefulSet that may create one, and its stage.
+#[derive(Clone, Debug, PartialEq)]
+pub struct StageUser {
+    /// The kind and the name of the object, for messages.
+    pub name: String,
+    /// The stage that it runs, or that its pods would start in.
+    pub stage: Stage,
+}
+
 /// The stages that servers run or may start in.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StagesInUse {
-    /// The name and the stage of each pod, and of each StatefulSet that may create one.
-    pub users: Vec<(String, Stage)>,
+    /// Each pod, and each StatefulSet that may create one.
+    pub users: Vec<StageUser>,
     /// The stage of most pods, or of most templates if there is no pod. Pods come first, because
     /// they may have formed the ensemble just after the templates changed.
     usual: Option<Stage>,
@@ -40,12 +49,13 @@ impl StagesInUse {
         let is_member = |name: &str| members.iter().any(|server| server.member.pod == name);
         let pods = groups.iter().flat_map(|group| group.pods.iter().flatten());
         let pods = pods.filter(|(name, pod)| !pod.terminating || is_member(name));
-        let pods = pods.map(|(name, pod)| (format!("pod {name}"), pod.tls_stage()));
+        let pods = pods
+            .map(|(name, pod)| StageUser { name: format!("pod {name}"), stage: pod.tls_stage() });
         let sets = groups.iter().flat_map(|group| sets(desired, group));
         let sets = sets.filter(|(_, set)| drift::replicas(set) > 0 || !drift::is_observed(set));
         let sets = sets.map(|(name, set)| {
             let stage = template_content(set).map_or(Stage::PLAINTEXT, Stage::of_revision);
-            (format!("StatefulSet {name}"), stage)
+            StageUser { name: format!("StatefulSet {name}"), stage }
         });
         let is_read = |group: &&ObservedServers| {
             group.pods.is_ok() && group.objects.is_ok() && group.revisions.is_ok()
@@ -53,15 +63,15 @@ impl StagesInUse {
         let is_complete = groups.iter().all(is_read)
             && inventory.pools.resources.is_ok()
             && inventory.table.is_ok();
-        let usual = most_frequent(pods.clone().map(|(_, stage)| stage));
-        let users: Vec<(String, Stage)> = pods.chain(sets).collect();
-        let usual = usual.or_else(|| most_frequent(users.iter().map(|(_, stage)| *stage)));
+        let usual = most_frequent(pods.clone().map(|user| user.stage));
+        let users: Vec<StageUser> = pods.chain(sets).collect();
+        let usual = usual.or_else(|| most_frequent(users.iter().map(|user| user.stage)));
         Self { users, usual, is_complete }
     }
 
     /// Returns the stage of each user.
     pub fn stages(&self) -> impl Iterator<Item = Stage> + Clone {
-        self.users.iter().map(|(_, stage)| *stage)
+        self.users.iter().map(|user| user.stage)
     }
 
     /// Whether no server runs or can start.
@@ -110,7 +120,10 @@ impl StagesInUse {
         let requested = desired.servers.tls;
         // Until a server has served, there is no quorum to keep.
         let is_new = last_good.name.is_none() && !inventory.has_formed();
-        let Some(usual) = good.or(self.usual).filter(|_| !is_new) else {
+        if is_new {
+            return requested;
+        }
+        let Some(usual) = good.or(self.usual) else {
             return requested;
         };
         if !all.iter().all(|one| all.iter().all(|other| one.is_next_to(*other))) {
@@ -120,7 +133,10 @@ impl StagesInUse {
             // The rollout that is in progress continues, and no other one starts.
             let recorded = inventory.recorded.rollout.as_ref();
             let target = recorded.and_then(|rollout| inventory.revision(&rollout.target));
-            return target.map(|it| it.tls).filter(|it| all.contains(it)).unwrap_or(usual);
+            return target
+                .map(|revision| revision.tls)
+                .filter(|stage| all.contains(stage))
+                .unwrap_or(usual);
         }
         let quorums: Vec<QuorumStage> = all.iter().map(|stage| stage.quorum).collect();
         let quorum = step(&QuorumStage::ORDER, &quorums, requested.quorum, may_add_tls);
@@ -136,7 +152,7 @@ impl StagesInUse {
 
 /// Returns the value that is closest to `goal` in `order`, and next to all values `in_use`.
 fn step<T: Copy + PartialEq>(order: &[T], in_use: &[T], goal: T, may_rise: bool) -> T {
-    let position = |value: &T| order.iter().position(|it| it == value).unwrap_or_default();
+    let position = |value: &T| order.iter().position(|item| item == value).unwrap_or_default();
     let lowest = in_use.iter().map(position).min().unwrap_or_default();
     let highest = in_use.iter().map(position).max().unwrap_or_default();
     let limit = if may_rise { lowest + 1 } else { highest };
@@ -145,7 +161,7 @@ fn step<T: Copy + PartialEq>(order: &[T], in_use: &[T], goal: T, may_rise: bool)
 
 fn most_frequent(stages: impl Iterator<Item = Stage>) -> Option<Stage> {
     let stages: Vec<Stage> = stages.collect();
-    stages.iter().copied().max_by_key(|stage| stages.iter().filter(|it| *it == stage).count())
+    stages.iter().copied().max_by_key(|stage| stages.iter().filter(|other| *other == stage).count())
 }
 
 /// Returns the ensemble's StatefulSets in `group`, with their names.
@@ -165,7 +181,7 @@ pub fn needs_certificates(desired: &Desired, inventory: &Inventory) -> bool {
     let mut revisions = inventory.group.revisions.iter().flatten();
     desired.tls.is_some()
         || revisions.any(|(_, stored)| !stored.revision.tls.is_plaintext())
-        || StagesInUse::observe(desired, inventory, &[]).stages().any(|it| !it.is_plaintext())
+        || StagesInUse::observe(desired, inventory, &[]).stages().any(|stage| !stage.is_plaintext())
 }
 
 /// Returns an error if `desired` mixes `spec.tls` with TLS keys in `spec.config`, at once or within
@@ -184,7 +200,8 @@ pub fn problem(desired: &Desired, inventory: &Inventory) -> Option<SpecError> {
     let running = || {
         let pods = inventory.group.pods.iter().flatten();
         let pods = pods.filter_map(|(_, pod)| pod.revision.as_deref());
-        let templates = sets(desired, &inventory.group).filter_map(|it| template_revision(it.1));
+        let templates =
+            sets(desired, &inventory.group).filter_map(|(_, set)| template_revision(set));
         let mut revisions = pods.chain(templates).filter_map(|name| inventory.revision(name));
         let key = revisions.find_map(|revision| revision.manual_tls_key().map(str::to_owned))?;
         Some(SpecError::Tls(format!(
