@@ -53,8 +53,13 @@ impl Capabilities {
     /// Returns the set with these names. It ignores unknown names, which later releases may send.
     #[must_use]
     pub fn from_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let find = |name| Self::NAMED.iter().find(|(_, known)| *known == name);
-        names.into_iter().filter_map(find).fold(Self::NONE, |all, (one, _)| all.union(*one))
+        let mut all = Self::NONE;
+        for name in names {
+            if let Some((capability, _)) = Self::NAMED.iter().find(|(_, known)| *known == name) {
+                all = all.union(*capability);
+            }
+        }
+        all
     }
 
     /// Returns the names of the capabilities in this set.

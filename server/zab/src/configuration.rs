@@ -174,8 +174,8 @@ impl Configurations {
 
     /// Records that everything up to `zxid` is committed. Returns whether the state changed.
     pub(crate) fn on_committed(&mut self, zxid: Zxid) -> bool {
-        let next = self.next.take_if(|next| next.version <= zxid);
-        next.is_some_and(|next| self.adopt(next))
+        let committed = self.next.take_if(|next| next.version <= zxid);
+        committed.is_some_and(|committed| self.adopt(committed))
     }
 
     /// Makes a committed configuration current, if it is newer. Returns whether the state changed.
@@ -192,7 +192,9 @@ impl Configurations {
     /// whether the state changed.
     pub(crate) fn on_snapshot(&mut self, in_snapshot: Option<Configuration>) -> bool {
         let next = in_snapshot.filter(|it| it.version > self.current.version);
-        std::mem::replace(&mut self.next, next) != self.next
+        let has_changed = next != self.next;
+        self.next = next;
+        has_changed
     }
 
     /// Records that the log now ends at `last`. Returns whether the state changed.

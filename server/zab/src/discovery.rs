@@ -13,7 +13,9 @@ use crate::zxid::{EPOCHS_AHEAD_MAX, Epoch};
 /// The promises that a prospective leader has collected.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Discovery {
+    /// The `acceptedEpoch` that each voter has reported, this server included.
     accepted: BTreeMap<ServerId, Epoch>,
+    /// The voters whose promise to the new epoch counts.
     acknowledged: BTreeSet<ServerId>,
     /// Voters whose ACKEPOCH does not count, because they promised to this epoch earlier and that
     /// promise never arrived.
@@ -54,9 +56,13 @@ impl Discovery {
         }
         let voters = self.accepted.iter().filter(|(id, _)| configurations.is_voter(**id));
         let accepted = voters.map(|(_, accepted)| *accepted).max()?.max(own);
-        let config_epoch = Some(configurations.current.version.epoch());
-        let config_epoch = config_epoch.filter(|it| it.is_plausible(accepted, EPOCHS_AHEAD_MAX));
-        Some(config_epoch.map_or(accepted, |config_epoch| config_epoch.max(accepted)).next())
+        let config_epoch = configurations.current.version.epoch();
+        let highest = if config_epoch.is_plausible(accepted, EPOCHS_AHEAD_MAX) {
+            config_epoch.max(accepted)
+        } else {
+            accepted
+        };
+        Some(highest.next())
     }
 
     /// Whether a quorum has responded but too few of its promises count. A new epoch would succeed.

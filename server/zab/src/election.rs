@@ -28,6 +28,7 @@
 //!   would otherwise wait for `syncLimit`. They must have the same ensemble id.
 //! - A database that may be an old copy votes if all voters are present (see `history_comparison`).
 
+mod early_links;
 mod invariants;
 #[cfg(test)]
 mod tests;
@@ -38,8 +39,8 @@ use crate::config::Joiners;
 use crate::ensemble::{Membership, ServerId};
 use crate::io::{LinkId, Output};
 use crate::message::{Message, Notification, ServerState};
-use crate::server::{ROUND_MAX, Server, Transition, close, next_round};
-use crate::vote::Vote;
+use crate::server::{AvoidedLeader, ROUND_MAX, Server, Transition, next_round};
+use crate::vote::{StateSummary, Vote};
 use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The initial interval for resending a vote. It doubles with each resend.
@@ -69,8 +70,13 @@ const TRANSFER_TARGET_TIMEOUT_MS: u64 = 1_000;
 const EARLY_LINKS_MAX: usize = 256;
 
 /// The role of a server that has no leader.
+///
+/// The election ends in one of two ways. A quorum in `received` agrees with `proposal`, and the
+/// server leads or follows that candidate. Or a quorum in `settled` already has a leader, and the
+/// server joins it. A new round empties `received` and resets `proposal`, but keeps `settled`.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Looking {
+    /// This server's current vote: the best one that it has adopted in this round.
     proposal: Vote,
     /// The vote that each round starts with: for this server, or at first for the target of a
     /// leadership transfer.
@@ -81,10 +87,13 @@ pub(crate) struct Looking {
     settled: BTreeMap<ServerId, Notification>,
     /// When the quorum for the proposal becomes the decision.
     finalize_at: Option<Millis>,
+    /// When the vote is broadcast again, unless it changes before.
     resend_at: Millis,
+    /// The interval that ends at `resend_at`.
     resend_ms: u64,
     /// When the vote was last broadcast.
     broadcast_at: Millis,
+    /// When this election started.
     since: Millis,
     /// The round in which this election started.
     first_round: u64,
@@ -143,7 +152,10 @@ impl Looking {
     /// Repeating the election would give the same result.
     fn awaited_deadline(&self, server: &Server) -> Option<Millis> {
         let may_lead = server.may_vote() && !server.declines_leadership();
-        let since = self.awaited_since.filter(|_| may_lead)?;
+        if !may_lead {
+            return None;
+        }
+        let since = self.awaited_since?;
         // Disconnect the voter before its own `initLimit` expires, so that it does not elect this
         // server again.
         Some(since.plus(server.config.init_limit_ms() / 2))
@@ -251,9 +263,12 @@ impl Looking {
         // A non-voter decides nothing from notifications, so it tracks all members. Non-members are
         // never tracked: they can claim any id, which would make the maps unbounded.
         let configurations = &server.configurations;
-        let counts = |id| match server.has_vote() {
-            true => configurations.is_voter(id),
-            false => configurations.is_member(id),
+        let counts = |id| {
+            if server.has_vote() {
+                configurations.is_voter(id)
+            } else {
+                configurations.is_member(id)
+            }
         };
         if !counts(from) {
             // The vote does not count, but the sender needs to learn this server's state.
@@ -284,10 +299,10 @@ impl Looking {
                 // a voter.
                 let is_pending_voter = configurations.is_voter(from)
                     && configurations.membership(from) == Membership::Observer;
-                match is_pending_voter {
-                    true => self.on_settled(server, now, from, notification, outputs),
-                    false => None,
+                if !is_pending_voter {
+                    return None;
                 }
+                self.on_settled(server, now, from, notification, outputs)
             }
         }
     }
@@ -355,7 +370,8 @@ impl Looking {
             self.received.insert(from, notification.clone());
         }
         let leads = notification.state == ServerState::Leading;
-        let is_new = self.settled.insert(from, notification.clone()) != Some(notification.clone());
+        let previous = self.settled.insert(from, notification.clone());
+        let is_new = previous.as_ref() != Some(&notification);
         if let Some(transition) = self.join_settled(server, now, &notification) {
             return Some(transition);
         }
@@ -389,8 +405,8 @@ impl Looking {
             other.vote.leader == notification.vote.leader
                 && other.vote.epoch == notification.vote.epoch
         };
-        let mut followers: Vec<ServerId> =
-            self.settled.iter().filter(|(_, other)| agrees(other)).map(|(id, _)| *id).collect();
+        let agreeing = self.settled.iter().filter(|(_, other)| agrees(other));
+        let mut followers: Vec<ServerId> = agreeing.map(|(id, _)| *id).collect();
         // A server without a history may have lost what a later leader committed with its help.
         let counts_itself = server.trusted
             && server.same_ensemble.contains_key(&notification.vote.leader)
@@ -405,7 +421,9 @@ impl Looking {
             // checks.
             return None;
         }
-        if server.avoided_leader == Some((leader, notification.vote.epoch)) {
+        if server.avoided_leader
+            == Some(AvoidedLeader { id: leader, epoch: notification.vote.epoch })
+        {
             // This leader is stuck or cannot be followed. Its other followers may not have noticed
             // yet.
             return None;
@@ -413,7 +431,7 @@ impl Looking {
         let leads = self
             .settled
             .get(&leader)
-            .is_some_and(|other| other.state == ServerState::Leading && agrees(other));
+            .is_some_and(|report| report.state == ServerState::Leading && agrees(report));
         // A quorum of the current configuration is enough. That quorum has already decided on a
         // change that only this server may know of. Apache ZooKeeper also waits for the next
         // configuration, and never rejoins.
@@ -425,32 +443,35 @@ impl Looking {
         Some(Transition::Follow(leader))
     }
 
+    /// Returns the servers that vote for the proposal, or have settled on its candidate. This
+    /// server is among them if its vote has weight.
+    fn supporters(&self, server: &Server) -> Vec<ServerId> {
+        let supports = |other: &Notification| match other.state {
+            ServerState::Looking => other.vote == self.proposal,
+            ServerState::Following | ServerState::Leading | ServerState::Observing => {
+                other.vote.leader == self.proposal.leader && other.vote.epoch == self.proposal.epoch
+            }
+        };
+        let others = self.received.iter().filter(|(_, other)| supports(other));
+        let own = server.may_vote().then_some(server.id());
+        others.map(|(id, _)| *id).chain(own).collect()
+    }
+
     /// Decides the election if a quorum agrees with the proposal and the finalize wait is over.
     fn evaluate(&mut self, server: &mut Server, now: Millis) -> Option<Transition> {
-        let agree: Vec<ServerId> = self
-            .received
-            .iter()
-            .filter(|(_, other)| match other.state {
-                ServerState::Looking => other.vote == self.proposal,
-                ServerState::Following | ServerState::Leading | ServerState::Observing => {
-                    other.vote.leader == self.proposal.leader
-                        && other.vote.epoch == self.proposal.epoch
-                }
-            })
-            .map(|(id, _)| *id)
-            .chain(server.may_vote().then_some(server.id()))
-            .collect();
-        if !server.may_vote()
-            || !self.has_candidate()
-            || !server.configurations.is_quorum(&agree)
-            || self.awaits_transfer_target(server)
-        {
+        let supporters = self.supporters(server);
+        let can_decide = server.may_vote()
+            && self.has_candidate()
+            && server.configurations.is_quorum(&supporters)
+            && !self.awaits_transfer_target(server);
+        if !can_decide {
             self.finalize_at = None;
             return None;
         }
         let absent = server.failover.lost_leader.filter(|id| !self.received.contains_key(id));
         let voters = server.configurations.voters();
-        let unanimous = voters.iter().all(|voter| agree.contains(voter) || Some(*voter) == absent);
+        let unanimous =
+            voters.iter().all(|voter| supporters.contains(voter) || Some(*voter) == absent);
         // A server that has settled on this one has already done the finalize wait.
         let awaits_us = |other: &Notification| {
             other.state != ServerState::Looking && other.vote.leader == server.id()
@@ -504,68 +525,6 @@ impl Looking {
             }
         }
     }
-
-    pub(crate) fn on_link_accepted(
-        &mut self,
-        server: &Server,
-        link: LinkId,
-        outputs: &mut Vec<Output>,
-    ) {
-        if server.lacks_required_history() {
-            close(link, "another voter has a better history than this server", outputs);
-        } else if server.abstains() || server.declines_leadership() {
-            close(
-                link,
-                "this server failed to establish leadership and is backing off from elections",
-                outputs,
-            );
-        } else if self.early_links.len() < EARLY_LINKS_MAX {
-            self.early_links.insert(link, None);
-        } else {
-            close(link, "too many quorum connections while no leader is elected", outputs);
-        }
-    }
-
-    pub(crate) fn on_link_down(&mut self, link: LinkId) {
-        self.forget_link(link);
-    }
-
-    /// Forgets an early link. Returns whether it existed.
-    fn forget_link(&mut self, link: LinkId) -> bool {
-        let was_there = self.early_links.remove(&link).is_some();
-        if self.early_links.values().all(Option::is_none) {
-            self.awaited_since = None;
-        }
-        was_there
-    }
-
-    pub(crate) fn on_refuse(&mut self, link: LinkId, reason: &str, outputs: &mut Vec<Output>) {
-        if self.forget_link(link) {
-            close(link, reason, outputs);
-        }
-    }
-
-    pub(crate) fn on_message(
-        &mut self,
-        now: Millis,
-        link: LinkId,
-        message: Message,
-        outputs: &mut Vec<Output>,
-    ) {
-        match self.early_links.get_mut(&link) {
-            Some(slot @ None) => {
-                if matches!(message, Message::LearnerInfo { membership: Membership::Voter, .. }) {
-                    self.awaited_since.get_or_insert(now);
-                }
-                *slot = Some(message);
-            }
-            Some(Some(_)) => {
-                self.forget_link(link);
-                close(link, "the learner sent a second packet before LEADERINFO", outputs);
-            }
-            None => {}
-        }
-    }
 }
 
 /// Whether this server may adopt `vote`. It does not vote for itself while it hands off or declines
@@ -575,6 +534,6 @@ fn is_eligible(server: &Server, vote: Vote) -> bool {
     if vote.leader == server.id() {
         return !server.awaits_successor() && !server.declines_leadership();
     }
-    !server.declines_leadership()
-        || (vote.epoch, vote.zxid) >= (server.epochs.current, server.reported_summary().last)
+    let candidate = StateSummary { current: vote.epoch, last: vote.zxid };
+    !server.declines_leadership() || candidate >= server.reported_summary()
 }

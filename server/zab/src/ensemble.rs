@@ -69,8 +69,8 @@ impl Ensemble {
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = (ServerId, Membership)>) -> Self {
         let members: BTreeMap<_, _> = members.into_iter().collect();
-        let voters: BTreeSet<_> =
-            members.iter().filter(|(_, m)| **m == Membership::Voter).map(|(id, _)| *id).collect();
+        let voting = members.iter().filter(|(_, membership)| **membership == Membership::Voter);
+        let voters: BTreeSet<_> = voting.map(|(id, _)| *id).collect();
         assert!(!voters.is_empty(), "an ensemble needs at least one voter");
         Self { members, voters, groups: Vec::new() }
     }

@@ -15,6 +15,14 @@ use crate::io::{FailoverCounts, FailoverEvent, Output};
 use crate::message::Notification;
 use crate::zxid::Millis;
 
+/// A leader that this server left after a pre-vote. If it sends a notification later, it was only
+/// slow, and the failure timeout grows.
+#[derive(Clone, Copy, Debug, Hash)]
+struct AbandonedLeader {
+    id: ServerId,
+    silent_since: Millis,
+}
+
 /// What a server knows about failures, and about its peers' support for fast failover.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Failover {
@@ -27,8 +35,8 @@ pub(crate) struct Failover {
     pub(crate) lost_leader: Option<ServerId>,
     /// Whether each voter's latest notification showed that it takes part in pre-votes.
     support: BTreeMap<ServerId, bool>,
-    /// The leader that this server last abandoned, and since when it had been silent.
-    abandoned: Option<(ServerId, Millis)>,
+    /// The leader that this server last abandoned, until that server sends a notification.
+    abandoned: Option<AbandonedLeader>,
     /// When the followers of an abandoned leader would have left it without heartbeats.
     session_grace_until: Millis,
 }
@@ -81,8 +89,8 @@ impl Failover {
     ) {
         self.support.insert(from, notification.pre_vote.is_some());
         self.support.retain(|id, _| configurations.is_voter(*id));
-        if let Some((_, silent_since)) = self.abandoned.take_if(|(leader, _)| *leader == from) {
-            self.timeout.observe_replaced_leader(now, now.since(silent_since));
+        if let Some(leader) = self.abandoned.take_if(|leader| leader.id == from) {
+            self.timeout.observe_replaced_leader(now, now.since(leader.silent_since));
         }
     }
 
@@ -98,7 +106,7 @@ impl Failover {
     }
 
     pub(crate) fn on_abandoned(&mut self, leader: ServerId, silent_since: Millis) {
-        self.abandoned = Some((leader, silent_since));
+        self.abandoned = Some(AbandonedLeader { id: leader, silent_since });
     }
 
     pub(crate) fn extend_session_grace(&mut self, until: Millis) {

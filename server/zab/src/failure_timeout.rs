@@ -20,8 +20,11 @@ const PERIOD_MS: u64 = 30_000;
 /// The failure timeout: twice the longest recent delay, within the configured bounds.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct FailureTimeout {
+    /// The configured timeout, or 0 if heartbeats are turned off.
     floor_ms: u64,
+    /// `syncLimit`, after which the link is closed anyway.
     ceiling_ms: u64,
+    /// When the current period of [`PERIOD_MS`] started.
     period_start: Millis,
     /// The longest delay in the current period.
     longest_ms: u64,
@@ -73,7 +76,8 @@ impl FailureTimeout {
         let elapsed_ms = now.since(self.period_start);
         if elapsed_ms >= PERIOD_MS {
             self.longest_before_ms = if elapsed_ms < 2 * PERIOD_MS { self.longest_ms } else { 0 };
-            (self.period_start, self.longest_ms) = (now, 0);
+            self.period_start = now;
+            self.longest_ms = 0;
         }
         if delay_ms <= self.current_ms().saturating_mul(DELAY_FACTOR) {
             self.longest_ms = self.longest_ms.max(delay_ms);
@@ -179,6 +183,7 @@ mod tests {
         let mut timeout = timeout(500);
         let mut timer = HeartbeatTimer::start(&timeout, Millis(0));
         let fired = [99, 500, 599].map(|now| timer.fire(&mut timeout, Millis(now)));
-        assert_eq!((fired, timeout.current_ms()), ([false, true, false], 800));
+        assert_eq!(fired, [false, true, false]);
+        assert_eq!(timeout.current_ms(), 800);
     }
 }

@@ -37,14 +37,24 @@ use crate::zxid::{Epoch, Epochs, Millis, Zxid};
 const DIALS_MAX: u32 = 5;
 pub(crate) const DIAL_PAUSE_MS: u64 = 100;
 
-/// The last zxid of a log that shares nothing with any other. An Apache ZooKeeper server without a
-/// database reports it.
-const NO_HISTORY: Zxid = Zxid(-1);
-
 /// The result of handling a packet. An error is the reason for closing the link.
 type PacketResult = Result<(), LeaderViolation>;
 
 /// The stage of a learner's connection to its leader.
+///
+/// ```text
+/// Pausing ⇄ Dialing → AwaitingEpoch → Promising                    discovery
+///                                             ↓
+///           Adopted ← Adopting ← Receiving ← AwaitingPlan          synchronization
+///              ↓         ↓
+///               Broadcast
+/// ```
+///
+/// `Promising` and `Adopting` wait for the local disk, and `Pausing` for a timer. The other stages
+/// wait for the leader. `Adopted` is skipped if UPTODATE arrives during `Adopting`.
+///
+/// The learner returns to `Pausing` if its link fails before LEADERINFO, or if it reconnects to ask
+/// for other history than the leader has planned. Every other failure ends the role.
 #[derive(Clone, Debug, Hash)]
 enum Stage {
     /// A dial failed, and the learner waits before the next attempt.
@@ -103,16 +113,27 @@ enum Comparison {
     Impossible,
 }
 
+/// The newest transaction that both logs can have, and what comparing the two has shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Common {
+    zxid: Zxid,
+    comparison: Comparison,
+}
+
 /// The role of a follower or observer.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Following {
     leader: ServerId,
+    /// The link of the latest dial. Inputs for earlier links are ignored.
     link: LinkId,
+    /// The number of dials so far.
     dials: u32,
     stage: Stage,
     /// The total payload size of the buffered proposals.
     buffered_bytes: usize,
+    /// The epoch in LEADERINFO, or zero before that packet.
     epoch: Epoch,
+    /// When this role started.
     since: Millis,
     /// When the last packet from the leader arrived, other than a heartbeat.
     last_received_at: Millis,
@@ -139,8 +160,8 @@ pub(crate) struct Following {
     pub(crate) has_equal_snapshot: bool,
     /// Whether the leader on this link has this server's ensemble id.
     affiliation: Affiliation,
-    /// The zxid of [`Message::Common`] on this link, and what it showed.
-    common: Option<(Zxid, Comparison)>,
+    /// The transaction that was compared on this link.
+    common: Option<Common>,
     /// Whether this server has found that the leader lacks its history.
     has_refused: bool,
 }
@@ -359,7 +380,9 @@ impl Following {
         message: Message,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
-        if let (Some(kept), Stage::Receiving { .. }) = (self.repeats, &self.stage) {
+        if let Some(kept) = self.repeats
+            && matches!(self.stage, Stage::Receiving { .. })
+        {
             return self.on_repetition(server, kept, &message, outputs);
         }
         #[cfg(test)]
@@ -432,7 +455,8 @@ impl Following {
                 Ok(())
             }
             Stage::Adopted { epochs, buffered } => {
-                let (epochs, buffered) = (*epochs, std::mem::take(buffered));
+                let epochs = *epochs;
+                let buffered = std::mem::take(buffered);
                 self.serve(server, epochs, buffered, outputs);
                 Ok(())
             }
@@ -459,32 +483,16 @@ impl Following {
         }
         match &mut self.stage {
             Stage::Promising { save, promise_counts } => {
-                let Some(epochs) = server.saved(*save) else {
-                    return;
-                };
-                assert_eq!(epochs.get().accepted, self.epoch, "ACKEPOCH follows a durable promise");
-                let current =
-                    (*promise_counts == PromiseCounts::Yes).then_some(epochs.get().current);
-                let is_checked = server.trusted || !server.comparison.reported.is_empty();
-                assert!(
-                    current.is_none_or(|current| is_checked && current < self.epoch),
-                    "a promise counts only for a new epoch and from a trusted or compared database"
-                );
-                // Only a promise that does not count may report less than the vote did.
-                self.repeats = self.repeats.filter(|_| current.is_none());
-                let last = match (self.repeats, self.needs_snapshot, current) {
-                    (Some(kept), ..) => Zxid(kept.0 - 1),
-                    (None, Some(_), None) => NO_HISTORY,
-                    _ => server.reported_summary().last,
-                };
-                let message = Message::AckEpoch { current, last };
-                self.stage = Stage::AwaitingPlan;
-                send(self.link, message, outputs);
+                if let Some(epochs) = server.saved(*save) {
+                    let promise_counts = *promise_counts;
+                    self.send_ack_epoch(server, epochs, promise_counts, outputs);
+                }
             }
             Stage::Adopting { save, buffered, up_to_date } => {
-                let Some(epochs) = server.saved(*save).filter(|_| server.log.is_settled()) else {
+                let Some(epochs) = server.saved(*save) else { return };
+                if !server.log.is_settled() {
                     return;
-                };
+                }
                 assert_eq!(epochs.get().current, self.epoch, "an epoch is durable before its ACK");
                 server.trusted = true;
                 send_ack_of_epoch(self.link, epochs, outputs);

@@ -7,7 +7,9 @@ mod confirmation;
 mod heartbeats;
 mod invariants;
 mod liveness;
+mod notifications;
 mod packets;
+mod timeouts;
 mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,14 +24,20 @@ use crate::discovery::Discovery;
 use crate::ensemble::ServerId;
 use crate::failure_timeout::HeartbeatTimer;
 use crate::io::{LearnerStatus, LinkId, MemberStatus, Output, Phase};
-use crate::learners::Learners;
-use crate::message::{Message, Notification, ServerState};
+use crate::learners::{Learners, LogEnd};
+use crate::message::Message;
 use crate::progress::{self, Progress};
-use crate::server::{SaveId, Server, TransferTrigger, Transition, close, next_round, send};
-use crate::vote::{StateSummary, Vote};
+use crate::server::{SaveId, Server, TransferTrigger, Transition, close, send};
+use crate::vote::StateSummary;
 use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
 
 /// The stage of a leader in establishing its epoch.
+///
+/// A leader passes through all stages in the order below, and never returns to one. If a stage
+/// before `Broadcast` outlasts `initLimit`, the server starts another election.
+///
+/// The first three stages are discovery, and the next two are synchronization. Each learner has a
+/// [`progress::Stage`] of its own, because it can connect during any stage of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     /// Waiting for a quorum of FOLLOWERINFO.
@@ -60,6 +68,8 @@ pub(crate) struct Leading {
     learners: Learners,
     discovery: Discovery,
     stage: Stage,
+    /// When the stage started, or a voter last received part of a snapshot. The stage's timeout
+    /// counts from then.
     stage_since: Millis,
     /// The new epoch. It is not set during `Stage::Gathering`.
     epoch: Epoch,
@@ -67,10 +77,11 @@ pub(crate) struct Leading {
     summary: StateSummary,
     /// The time of the next round of pings. There are two per tick.
     ping_at: Millis,
+    /// The number of rounds of pings so far. Every second round checks the quorum.
     ping_rounds: u64,
     /// The end of the log at each recent round of pings, oldest first. It gives the age of an
     /// unacknowledged proposal.
-    log_ends: VecDeque<(Millis, Zxid)>,
+    log_ends: VecDeque<LogEnd>,
     /// The leadership transfer in progress.
     transfer: Option<PendingTransfer>,
     /// The server that takes over when the last proposed configuration is committed.
@@ -179,69 +190,6 @@ impl Leading {
         self.stage_since = now;
     }
 
-    /// Notifies the unconnected voters, which may still be looking, that this server leads. It is
-    /// sent only when the state changes; [`Leading::prompt_looking_voters`] explains why.
-    fn announce(&self, server: &Server, outputs: &mut Vec<Output>) {
-        for voter in server.configurations.voters() {
-            if voter != server.id() && !self.learners.contains(voter) {
-                let notification = Box::new(server.settled_notification());
-                outputs.push(Output::Notify { to: voter, notification });
-            }
-        }
-    }
-
-    /// Responds to an election notification and records whether the sender is looking.
-    pub(crate) fn on_notification(
-        &mut self,
-        server: &mut Server,
-        now: Millis,
-        from: ServerId,
-        notification: &Notification,
-        outputs: &mut Vec<Output>,
-    ) -> Option<Transition> {
-        server.respond_as_settled(now, from, notification, outputs);
-        self.check_for_later_leader(server, from, notification);
-        // Two kinds of voters are never prompted. One without a database adopts no vote, and a
-        // message would only delay its next resend. One with an empty history adopts any vote. It
-        // may have lost what a later leader committed with its help, so it must see the other votes
-        // before it gives this server a quorum.
-        let (epoch, last) = (notification.vote.epoch, notification.vote.zxid);
-        let is_looking = notification.state == ServerState::Looking
-            && (epoch, last) > (Epoch(0), Zxid::ZERO)
-            && server.configurations.is_voter(from)
-            && from != server.id();
-        if is_looking {
-            self.looking_voters.insert(from, notification.round);
-        } else {
-            self.looking_voters.remove(&from);
-        }
-        // The voters that elected this server have changed to a better vote, and will not connect.
-        let has_lost = self.stage == Stage::Gathering
-            && notification.state == ServerState::Leading
-            && notification.round >= server.round
-            && notification.vote > server.vote
-            && server.configurations.is_voter(from);
-        has_lost.then_some(Transition::Look)
-    }
-
-    /// Sends each looking voter a LOOKING vote for this server, in the round after the voter's own.
-    ///
-    /// The new round makes the voter broadcast again. A LEADING notification would not: a looking
-    /// Apache ZooKeeper server resends only after a period without any message, up to a minute.
-    /// Repeated notifications would keep it from ever querying the followers, whose votes it also
-    /// needs. If two servers are a quorum, its own vote and this one already decide the election.
-    fn prompt_looking_voters(&mut self, server: &Server, outputs: &mut Vec<Output>) {
-        let learners = &self.learners;
-        self.looking_voters.retain(|id, _| !learners.contains(*id));
-        let vote = Vote { epoch: self.epoch, zxid: server.log.last(), leader: server.id() };
-        for (id, round) in &self.looking_voters {
-            let round = next_round(*round);
-            let is_looking = ServerState::Looking;
-            let notification = Box::new(server.notification(is_looking, vote, round));
-            outputs.push(Output::Notify { to: *id, notification });
-        }
-    }
-
     pub(crate) fn on_link_accepted(&mut self, now: Millis, link: LinkId) {
         self.learners.add_unidentified(link, now);
     }
@@ -270,12 +218,8 @@ impl Leading {
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
         let link = claimant.link;
-        match self.admit(
-            server,
-            Progress { since: now, last_received_at: now, ..claimant },
-            now,
-            outputs,
-        ) {
+        let progress = Progress { since: now, last_received_at: now, ..claimant };
+        match self.admit(server, progress, now, outputs) {
             Ok(transition) => transition,
             Err(violation) => {
                 close(link, violation.to_string(), outputs);
@@ -307,9 +251,15 @@ impl Leading {
 
     /// Returns the learners that were sent UPTODATE and have `capabilities`.
     pub(crate) fn learners_with(&self, capabilities: Capabilities) -> BTreeMap<ServerId, LinkId> {
-        let up_to_date = self.learners.iter().filter(|it| it.stage == progress::Stage::UpToDate);
-        let capable = up_to_date.filter(|it| it.capabilities.contains(capabilities));
-        capable.map(|it| (it.id, it.link)).collect()
+        let is_wanted = |progress: &&Progress| {
+            progress.stage == progress::Stage::UpToDate
+                && progress.capabilities.contains(capabilities)
+        };
+        self.learners
+            .iter()
+            .filter(is_wanted)
+            .map(|progress| (progress.id, progress.link))
+            .collect()
     }
 
     /// Returns the learner on `link`, if it was sent UPTODATE.
@@ -364,8 +314,9 @@ impl Leading {
         );
         for progress in self.learners.iter_mut() {
             if progress.stage == progress::Stage::Informed {
-                let (epoch, capabilities) = (self.epoch, progress.capabilities);
-                send(progress.link, Message::LeaderInfo { epoch, capabilities }, outputs);
+                let info =
+                    Message::LeaderInfo { epoch: self.epoch, capabilities: progress.capabilities };
+                send(progress.link, info, outputs);
                 progress.enter(progress::Stage::Promising, now);
             }
         }
@@ -404,12 +355,11 @@ impl Leading {
                 }
                 Stage::Synchronizing { save } => {
                     self.synchronize_promised(server, now, outputs);
+                    let is_own_epoch_saved = server.saved(save).is_some();
                     #[cfg(test)]
-                    let save = match crate::checker::Bug::CountsOwnEpochEarly.is_injected() {
-                        true => SaveId::default(),
-                        false => save,
-                    };
-                    if self.learners.is_synced_quorum(server, server.saved(save).is_some()) {
+                    let is_own_epoch_saved = is_own_epoch_saved
+                        || crate::checker::Bug::CountsOwnEpochEarly.is_injected();
+                    if self.learners.is_synced_quorum(server, is_own_epoch_saved) {
                         self.establish(server, now, outputs);
                     }
                 }
@@ -463,82 +413,6 @@ impl Leading {
                 progress.enter(progress::Stage::UpToDate, now);
             }
         }
-    }
-
-    pub(crate) fn on_tick(
-        &mut self,
-        server: &mut Server,
-        now: Millis,
-        outputs: &mut Vec<Output>,
-    ) -> Option<Transition> {
-        if now >= self.ping_at {
-            self.ping_at = now.plus(half_tick_ms(server));
-            self.ping_rounds += 1;
-            if let Some(transition) = self.on_half_tick(server, now, outputs) {
-                return Some(transition);
-            }
-        }
-        self.monitor(server, now, outputs).or_else(|| self.advance(server, now, outputs))
-    }
-
-    fn on_half_tick(
-        &mut self,
-        server: &mut Server,
-        now: Millis,
-        outputs: &mut Vec<Output>,
-    ) -> Option<Transition> {
-        let (init_ms, sync_ms) = (server.config.init_limit_ms(), server.config.sync_limit_ms());
-        self.learners.drop_idle_unidentified(now, init_ms, outputs);
-        while let Some(claimant) = self.learners.take_overdue_claimant(now, server.config.tick_ms) {
-            if let Some(transition) = self.admit_claimant(server, claimant, now, outputs) {
-                return Some(transition);
-            }
-        }
-        let mut overdue = None;
-        while let Some((at, end)) = self.log_ends.front().copied()
-            && now.since(at) > sync_ms
-        {
-            overdue = Some((at, end));
-            self.log_ends.pop_front();
-        }
-        self.learners.drop_laggards(now, init_ms, sync_ms, overdue, outputs);
-        if self.stage != Stage::Broadcast {
-            // A voter cannot repeat a lost promise for the same epoch, so retry early with a new
-            // epoch.
-            let needs_new_epoch = self.stage == Stage::AwaitingPromises
-                && self.discovery.needs_new_epoch(&server.configurations);
-            let limit_ms = if needs_new_epoch { server.config.tick_ms } else { init_ms };
-            if now.since(self.stage_since) > limit_ms {
-                if !needs_new_epoch && server.is_dispensable() {
-                    server.start_backoff(now, outputs);
-                }
-                return Some(Transition::Look);
-            }
-        } else {
-            let reached = server.log.durable().get().max(server.log.delivered());
-            if overdue.is_some_and(|(_, end)| reached < end) {
-                // Writes wait for the local disk. A leader that cannot log must step down and must
-                // not be reelected.
-                return Some(self.transfer_leadership(server).unwrap_or(Transition::Look));
-            }
-            if self.ping_rounds.is_multiple_of(2)
-                && !server.configurations.is_quorum(&self.learners.acking(server, None))
-            {
-                return Some(Transition::Look);
-            }
-        }
-        if self.ping_rounds.is_multiple_of(2)
-            && self.stage == Stage::Broadcast
-            && self.transfer.is_none()
-        {
-            self.prompt_looking_voters(server, outputs);
-        }
-        if self.stage == Stage::Broadcast {
-            self.transfer_if_reconfigured(server, now);
-        }
-        self.log_ends.push_back((now, server.log.last()));
-        self.learners.send_pings(server.log.last(), outputs);
-        None
     }
 }
 

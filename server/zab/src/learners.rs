@@ -18,7 +18,18 @@ use crate::run::RunKind;
 use crate::server::{Server, close, send, send_in_run};
 use crate::zxid::{Millis, Zxid};
 
+/// The end of the leader's log at a point in time.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct LogEnd {
+    pub(crate) at: Millis,
+    pub(crate) zxid: Zxid,
+}
+
 /// The learners and other quorum connections of a leader.
+///
+/// A link starts in `unidentified`. Its first packet makes it a learner in `by_id` and `by_link`.
+/// It waits in `claimants` first if a learner with that id is receiving proposals. A link is in
+/// only one of these three states at a time.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Learners {
     by_id: BTreeMap<ServerId, Progress>,
@@ -100,6 +111,11 @@ impl Learners {
         self.by_id.values()
     }
 
+    /// Returns the learners that receive new proposals and pings.
+    fn forwarding(&self) -> impl Iterator<Item = &Progress> {
+        self.iter().filter(|progress| progress.is_forwarding())
+    }
+
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Progress> {
         self.by_id.values_mut()
     }
@@ -151,30 +167,27 @@ impl Learners {
     }
 
     /// Drops the learners that have timed out or have not acknowledged an old proposal. `overdue`
-    /// holds a time at least `sync_ms` ago and the end of the log at that time.
+    /// is the end of the log at least `sync_ms` ago.
     pub(crate) fn drop_laggards(
         &mut self,
         now: Millis,
         init_ms: u64,
         sync_ms: u64,
-        overdue: Option<(Millis, Zxid)>,
+        overdue: Option<LogEnd>,
         outputs: &mut Vec<Output>,
     ) {
         let mut lost = Vec::new();
         for progress in self.iter() {
+            let has_missed = |end: LogEnd| progress.since <= end.at && progress.acked < end.zxid;
             if !progress.is_synced() {
                 if !progress.may_be_silent() && now.since(progress.since) > init_ms {
                     lost.push((progress.id, "the learner did not respond within initLimit"));
                 }
             } else if progress.is_silent(now, sync_ms) {
                 lost.push((progress.id, "the learner sent nothing within syncLimit"));
-            } else if progress.membership == Membership::Voter
-                && overdue.is_some_and(|(at, end)| progress.since <= at && progress.acked < end)
-            {
-                lost.push((
-                    progress.id,
-                    "the learner did not acknowledge a proposal within syncLimit",
-                ));
+            } else if progress.membership == Membership::Voter && overdue.is_some_and(has_missed) {
+                let reason = "the learner did not acknowledge a proposal within syncLimit";
+                lost.push((progress.id, reason));
             }
         }
         for (id, reason) in lost {
@@ -184,20 +197,21 @@ impl Learners {
 
     /// Whether the synced voters form a quorum. This server is included if `own` is true.
     pub(crate) fn is_synced_quorum(&self, server: &Server, own: bool) -> bool {
-        let synced =
-            self.by_id.values().filter(|p| p.is_synced() && counts_toward_quorum(server, p));
-        let ids: Vec<_> = synced.map(|p| p.id).chain(own.then_some(server.id())).collect();
+        let synced = self.by_id.values().filter(|progress| is_synced_voter(server, progress));
+        let own = own.then_some(server.id());
+        let ids: Vec<_> = synced.map(|progress| progress.id).chain(own).collect();
         server.configurations.is_quorum(&ids)
     }
 
     /// Returns this server and the followers that acknowledge proposals. With `received_after`, a
     /// follower must also have sent a packet after that time and have no pending probe.
     pub(crate) fn acking(&self, server: &Server, received_after: Option<Millis>) -> Vec<ServerId> {
-        let acking = self.by_id.values().filter(|p| p.is_synced_follower());
-        let acking = acking.filter(|p| {
-            received_after.is_none_or(|after| p.last_received_at > after && !p.probe_pending)
-        });
-        acking.map(|p| p.id).chain([server.id()]).collect()
+        let is_live = |progress: &&Progress| match received_after {
+            Some(after) => progress.last_received_at > after && !progress.probe_pending,
+            None => true,
+        };
+        let followers = self.iter().filter(|progress| progress.is_synced_follower());
+        followers.filter(is_live).map(|progress| progress.id).chain([server.id()]).collect()
     }
 
     /// Returns the newest zxid that a quorum has on disk. `own` is this server's durable zxid.
@@ -206,25 +220,26 @@ impl Learners {
         if crate::checker::Bug::CommitsWithoutQuorum.is_injected() {
             return own.get();
         }
-        let synced =
-            self.by_id.values().filter(|p| p.is_synced() && counts_toward_quorum(server, p));
+        let synced = self.by_id.values().filter(|progress| is_synced_voter(server, progress));
         self.acked.clear();
-        self.acked.extend(synced.map(|p| (p.acked, p.id)).chain([(own.get(), server.id())]));
+        self.acked.extend(synced.map(|progress| (progress.acked, progress.id)));
+        self.acked.push((own.get(), server.id()));
         self.acked.sort_unstable_by(|a, b| b.cmp(a));
         server.configurations.reached_by_quorum(&self.acked)
     }
 
     /// Whether a quorum has `zxid` on disk. Assertions use it to check [`Self::quorum_acked`].
     pub(crate) fn is_durable_on_quorum(&self, server: &Server, zxid: Zxid) -> bool {
-        let synced = self.iter().filter(|p| p.is_synced() && counts_toward_quorum(server, p));
+        let synced = self.iter().filter(|progress| is_synced_voter(server, progress));
+        let acked = synced.filter(|progress| progress.acked >= zxid);
         let own = (server.log.durable().get() >= zxid).then_some(server.id());
-        let ids: Vec<_> = synced.filter(|p| p.acked >= zxid).map(|p| p.id).chain(own).collect();
+        let ids: Vec<_> = acked.map(|progress| progress.id).chain(own).collect();
         server.configurations.is_quorum(&ids)
     }
 
     /// Sends a proposal to the followers. Observers receive it when it is committed.
     pub(crate) fn send_proposal(&self, zxid: Zxid, payload: &Bytes, outputs: &mut Vec<Output>) {
-        for progress in self.by_id.values().filter(|p| p.is_forwarding()) {
+        for progress in self.forwarding() {
             if progress.membership == Membership::Voter {
                 send(progress.link, Message::Propose { zxid, payload: payload.clone() }, outputs);
             }
@@ -235,9 +250,10 @@ impl Learners {
     /// up to `end`.
     pub(crate) fn send_commits(&self, log: &LogView, end: Zxid, outputs: &mut Vec<Output>) {
         debug_assert!(end >= log.committed(), "the leader's commits do not go backwards");
-        for progress in self.by_id.values().filter(|p| p.is_forwarding()) {
-            for entry in log.entries_after(log.committed()).take_while(|it| it.zxid <= end) {
-                let (link, zxid) = (progress.link, entry.zxid);
+        for progress in self.forwarding() {
+            let link = progress.link;
+            for entry in log.entries_after(log.committed()).take_while(|entry| entry.zxid <= end) {
+                let zxid = entry.zxid;
                 match progress.membership {
                     Membership::Voter => send_in_run(link, RunKind::Commit, zxid, outputs),
                     Membership::Observer => {
@@ -258,7 +274,7 @@ impl Learners {
         payload: &Bytes,
         outputs: &mut Vec<Output>,
     ) {
-        for progress in self.by_id.values().filter(|p| p.is_forwarding()) {
+        for progress in self.forwarding() {
             let payload = payload.clone();
             let message = match progress.membership {
                 Membership::Voter => Message::CommitAndActivate { zxid, leader },
@@ -270,14 +286,14 @@ impl Learners {
 
     /// Pings all learners that have been sent their history.
     pub(crate) fn send_pings(&self, zxid: Zxid, outputs: &mut Vec<Output>) {
-        for progress in self.by_id.values().filter(|p| p.is_forwarding()) {
+        for progress in self.forwarding() {
             send(progress.link, Message::Ping { zxid, sessions: Bytes::new() }, outputs);
         }
     }
 
     /// Probes the synced followers with a ping. Each counts as live again once it responds.
     pub(crate) fn probe_followers(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
-        for progress in self.by_id.values_mut().filter(|p| p.is_synced_follower()) {
+        for progress in self.by_id.values_mut().filter(|progress| progress.is_synced_follower()) {
             progress.probe_pending = true;
             send(progress.link, Message::Ping { zxid, sessions: Bytes::new() }, outputs);
         }
@@ -285,7 +301,9 @@ impl Learners {
 
     /// Whether a follower that sent a packet after `received_after` has a pending probe.
     pub(crate) fn has_pending_probe(&self, received_after: Millis) -> bool {
-        self.by_id.values().any(|p| p.probe_pending && p.last_received_at > received_after)
+        self.by_id
+            .values()
+            .any(|progress| progress.probe_pending && progress.last_received_at > received_after)
     }
 
     /// Returns the synced voter that would win an election: the one with the longest log, and the
@@ -295,17 +313,17 @@ impl Learners {
         server: &Server,
         preferred: &[ServerId],
     ) -> Option<&Progress> {
-        let synced =
-            self.by_id.values().filter(|p| p.is_synced() && counts_toward_quorum(server, p));
-        synced.max_by_key(|p| (preferred.contains(&p.id), p.acked, p.id))
+        let synced = self.by_id.values().filter(|progress| is_synced_voter(server, progress));
+        synced
+            .max_by_key(|progress| (preferred.contains(&progress.id), progress.acked, progress.id))
     }
 
     pub(crate) fn status(&self) -> Vec<LearnerStatus> {
-        let status = |p: &Progress| LearnerStatus {
-            id: p.id,
-            membership: p.membership,
-            synced: p.is_synced(),
-            acked: p.acked,
+        let status = |progress: &Progress| LearnerStatus {
+            id: progress.id,
+            membership: progress.membership,
+            synced: progress.is_synced(),
+            acked: progress.acked,
         };
         self.by_id.values().map(status).collect()
     }
@@ -325,6 +343,11 @@ impl Learners {
             debug_assert!(self.find(claimant.link).is_none(), "a claimant is not a learner yet");
         }
     }
+}
+
+/// Whether a learner has acknowledged NEWLEADER and counts toward quorums.
+fn is_synced_voter(server: &Server, progress: &Progress) -> bool {
+    progress.is_synced() && counts_toward_quorum(server, progress)
 }
 
 /// Whether a learner counts toward quorums. It must be a configured voter that connected as a

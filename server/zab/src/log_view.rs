@@ -34,6 +34,7 @@ pub(crate) fn header_of(payload: &Bytes) -> Bytes {
 pub(crate) struct LogEntry {
     pub(crate) zxid: Zxid,
     pub(crate) payload: Bytes,
+    /// The append that wrote this entry, or 0 if it was recovered at startup.
     append: AppendId,
     /// The total bytes appended up to and including this entry.
     end: u64,
@@ -41,6 +42,18 @@ pub(crate) struct LogEntry {
 
 /// The in-memory view of the log. It holds a window of the newest entries, bounded by `bytes_max`,
 /// and all entries that are not both delivered and durable yet.
+///
+/// An entry is appended first. It then becomes durable and committed, in either order, and is
+/// delivered. `last`, `durable`, `committed` and `delivered` are the newest zxids in those states.
+/// For example, a follower with a slow disk may have:
+///
+/// ```text
+///  1:4     1:5     1:6       1:7        1:8        1:9
+///  base  [       durable  delivered  committed    last ]   the window
+/// ```
+///
+/// Here 1:7 was delivered before it is durable, and 1:8 waits because it exceeds
+/// `unsynced_bytes_max`. Only 1:5 and 1:6 may leave the window.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct LogView {
     /// The zxid just before the window, if known. Earlier history cannot be served from memory.
@@ -54,7 +67,9 @@ pub(crate) struct LogView {
     /// The last zxid that is known to be committed. It is zero after a restart. `delivered` may be
     /// ahead of it after a restart and during synchronization.
     committed: Zxid,
+    /// The last append that was sent to the store.
     append_last: AppendId,
+    /// The last append that the store has reported as durable.
     append_durable: AppendId,
     /// The total bytes appended. `settled_bytes` is the part that no longer waits for the disk.
     appended_bytes: u64,
@@ -181,21 +196,26 @@ impl LogView {
 
     /// Returns the header of the transaction `zxid`, if the window has it.
     pub(crate) fn header(&self, zxid: Zxid) -> Option<Bytes> {
-        let entry = self.entries.get(self.position_after(zxid).checked_sub(1)?)?;
+        let position = self.position_after(zxid).checked_sub(1)?;
+        let entry = self.entries.get(position)?;
         (entry.zxid == zxid).then(|| header_of(&entry.payload))
     }
 
     fn position_after(&self, after: Zxid) -> usize {
         // Fast path: zxids are contiguous within an epoch, and `after` is nearly always in the
         // newest one.
-        let from_end = self.last.0.checked_sub(after.0).and_then(|it| usize::try_from(it).ok());
-        if let Some(position) = from_end.and_then(|it| self.entries.len().checked_sub(it))
-            && (position.checked_sub(1).and_then(|it| self.entries.get(it)))
-                .is_some_and(|entry| entry.zxid == after)
+        if let Some(position) = self.contiguous_position(after)
+            && self.entries.get(position).is_some_and(|entry| entry.zxid == after)
         {
-            return position;
+            return position + 1;
         }
         self.entries.partition_point(|entry| entry.zxid <= after)
+    }
+
+    /// Returns the position that `zxid` has in the window if no epoch starts after it.
+    fn contiguous_position(&self, zxid: Zxid) -> Option<usize> {
+        let later_entries = usize::try_from(self.last.0.checked_sub(zxid.0)?).ok()?;
+        self.entries.len().checked_sub(later_entries)?.checked_sub(1)
     }
 
     /// Appends a transaction to the window and emits `Output::Append`.
@@ -206,7 +226,8 @@ impl LogView {
         self.last = zxid;
         self.entries_bytes += payload.len();
         self.appended_bytes += payload.len() as u64;
-        let (append, end) = (self.append_last, self.appended_bytes);
+        let append = self.append_last;
+        let end = self.appended_bytes;
         self.entries.push_back(LogEntry { zxid, payload: payload.clone(), append, end });
         outputs.push(Output::Append { append, zxid, payload });
         self.trim();
@@ -224,8 +245,7 @@ impl LogView {
             return;
         }
         self.append_durable = append;
-        if let Some(LogEntry { zxid, end, .. }) = self.newest_appended(append) {
-            let (zxid, end) = (*zxid, *end);
+        if let Some(&LogEntry { zxid, end, .. }) = self.newest_appended(append) {
             self.durable = self.durable.max(Durable::reported(zxid));
             self.settled_bytes = self.settled_bytes.max(end);
         }
@@ -235,9 +255,9 @@ impl LogView {
     /// Returns the newest entry of the window that was added by `append` or an earlier append.
     fn newest_appended(&self, append: AppendId) -> Option<&LogEntry> {
         // Fast path: append ids are contiguous since the last truncation.
-        let from_end = usize::try_from(self.append_last.0 - append.0).ok();
-        let guess = from_end.and_then(|it| self.entries.len().checked_sub(it + 1));
-        if let Some(entry) = guess.and_then(|position| self.entries.get(position))
+        if let Ok(later_entries) = usize::try_from(self.append_last.0 - append.0)
+            && let Some(position) = self.entries.len().checked_sub(later_entries + 1)
+            && let Some(entry) = self.entries.get(position)
             && entry.append == append
         {
             return Some(entry);
@@ -500,10 +520,12 @@ mod tests {
         }
         log.commit(zxid(1, 4));
         log.deliver_committed(&mut outputs);
-        assert_eq!((log.delivered(), log.first_after(Zxid::ZERO)), (zxid(1, 2), Some(zxid(1, 1))));
+        assert_eq!(log.delivered(), zxid(1, 2));
+        assert_eq!(log.first_after(Zxid::ZERO), Some(zxid(1, 1)));
         log.on_durable(AppendId(3));
         log.deliver_committed(&mut outputs);
-        assert_eq!((log.delivered(), log.first_after(Zxid::ZERO)), (zxid(1, 4), Some(zxid(1, 4))));
+        assert_eq!(log.delivered(), zxid(1, 4));
+        assert_eq!(log.first_after(Zxid::ZERO), Some(zxid(1, 4)));
     }
 
     #[test]

@@ -259,6 +259,7 @@ impl Message {
     pub fn into_packets(self) -> impl Iterator<Item = Self> {
         let run = self.as_run();
         let packets = |run: Run| run.zxids().map(move |zxid| Self::single(run.kind(), zxid));
-        run.into_iter().flat_map(packets).chain(run.is_none().then_some(self))
+        let other_packet = run.is_none().then_some(self);
+        run.into_iter().flat_map(packets).chain(other_packet)
     }
 }

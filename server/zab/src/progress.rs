@@ -7,6 +7,24 @@ use crate::io::LinkId;
 use crate::zxid::{Epoch, Millis, Zxid};
 
 /// The stage of a learner, as its leader sees it.
+///
+/// ```text
+/// Informed → Promising → Promised ⇄ AwaitingLookup
+///                         │    ↓         ↓
+///                         │    CatchingUp (once per chunk)
+///                         ↓    ↓
+///                         Syncing → Synced → UpToDate
+/// ```
+///
+/// The stage decides what the leader sends, and what the learner's packets count for:
+/// - Before `Syncing`, the learner gets only the handshake and committed history. A new proposal
+///   would leave a gap in its log.
+/// - From `Syncing` on, it gets every new transaction, and pings.
+/// - From `Synced` on, a voter's ACKs count toward commits, because it has the epoch on disk.
+/// - In `UpToDate`, it serves clients, and may get confirmation rounds and send heartbeats.
+///
+/// A history that fits into one chunk skips `CatchingUp`. A failed lookup returns to `Promised`,
+/// and the learner then gets a snapshot. A learner that reconnects starts again at `Informed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
     /// The learner has identified itself and waits for LEADERINFO.
@@ -34,16 +52,21 @@ pub(crate) enum Stage {
 impl Stage {
     /// Whether a learner may go from `before` directly to this stage.
     fn follows(self, before: Self) -> bool {
-        matches!(
-            (before, self),
-            (Self::Informed, Self::Promising)
-                | (Self::Promising | Self::AwaitingLookup { .. }, Self::Promised { .. })
-                | (Self::Promised { .. }, Self::AwaitingLookup { .. } | Self::Syncing)
-                | (Self::Promised { .. } | Self::AwaitingLookup { .. }, Self::CatchingUp { .. })
-                | (Self::CatchingUp { .. }, Self::CatchingUp { .. } | Self::Syncing)
-                | (Self::Syncing, Self::Synced)
-                | (Self::Synced, Self::UpToDate)
-        )
+        match before {
+            Self::Informed => self == Self::Promising,
+            Self::Promising => matches!(self, Self::Promised { .. }),
+            Self::Promised { .. } => matches!(
+                self,
+                Self::AwaitingLookup { .. } | Self::CatchingUp { .. } | Self::Syncing
+            ),
+            Self::AwaitingLookup { .. } => {
+                matches!(self, Self::Promised { .. } | Self::CatchingUp { .. })
+            }
+            Self::CatchingUp { .. } => matches!(self, Self::CatchingUp { .. } | Self::Syncing),
+            Self::Syncing => self == Self::Synced,
+            Self::Synced => self == Self::UpToDate,
+            Self::UpToDate => false,
+        }
     }
 }
 

@@ -37,6 +37,10 @@ pub struct QuorumPeer {
 
 /// The current role of a peer. A transition consumes the old role, so that none of its state leaks
 /// into the next.
+///
+/// A member of an ensemble starts as `Looking`, and the election makes it `Following` or `Leading`.
+/// Both return to `Looking`, and never change into each other directly. An observer is `Following`
+/// too. A `Standalone` server keeps its role.
 #[derive(Clone, Debug, Hash)]
 enum Role {
     Standalone,
@@ -169,8 +173,8 @@ impl QuorumPeer {
             Role::Following(following) => Some(following.wake_at(&self.server)),
             Role::Leading(leading) => Some(leading.wake_at()),
         };
-        let pauses = [self.server.hand_off_deadline(), self.server.backoff_deadline()];
-        role.into_iter().chain(pauses.into_iter().flatten()).min()
+        let deadlines = [role, self.server.hand_off_deadline(), self.server.backoff_deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the zxid of the next proposal. Returns `None` unless this server is an established
@@ -347,11 +351,14 @@ impl QuorumPeer {
     #[must_use]
     pub fn status(&self) -> Status {
         let server = &self.server;
-        let (leader, learners) = match &self.role {
-            Role::Standalone => (Some(server.id()), Vec::new()),
-            Role::Looking(_) => (None, Vec::new()),
-            Role::Following(following) => (Some(following.leader()), Vec::new()),
-            Role::Leading(leading) => (Some(server.id()), leading.learner_status()),
+        let leader = match &self.role {
+            Role::Standalone | Role::Leading(_) => Some(server.id()),
+            Role::Looking(_) => None,
+            Role::Following(following) => Some(following.leader()),
+        };
+        let leading = match &self.role {
+            Role::Leading(leading) => Some(leading),
+            Role::Standalone | Role::Looking(_) | Role::Following(_) => None,
         };
         Status {
             id: server.id(),
@@ -362,11 +369,8 @@ impl QuorumPeer {
             last_logged: server.log.last(),
             last_durable: server.log.durable().get(),
             last_delivered: server.log.delivered(),
-            learners,
-            live_learners: match &self.role {
-                Role::Leading(leading) => leading.live_learners(server),
-                Role::Standalone | Role::Looking(_) | Role::Following(_) => None,
-            },
+            learners: leading.map(|leading| leading.learner_status()).unwrap_or_default(),
+            live_learners: leading.and_then(|leading| leading.live_learners(server)),
             elections: server.elections,
             election_ms: server.election_ms,
             in_election_backoff: server.backoff_deadline().is_some(),
@@ -542,8 +546,10 @@ impl QuorumPeer {
         outputs: &mut Vec<Output>,
     ) -> Option<Transition> {
         let Role::Following(following) = &mut self.role else { return None };
-        let violation = LeaderViolation::UnrelatedSnapshot;
-        (following.link() == link).then(|| following.on_violation(&self.server, violation, outputs))
+        if following.link() != link {
+            return None;
+        }
+        Some(following.on_violation(&self.server, LeaderViolation::UnrelatedSnapshot, outputs))
     }
 
     fn on_hand_off(&mut self, now: Millis, outputs: &mut Vec<Output>) -> Option<Transition> {

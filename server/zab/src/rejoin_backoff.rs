@@ -9,13 +9,20 @@ use crate::ensemble::ServerId;
 use crate::message::{Affiliation, Notification, ServerState};
 use crate::zxid::{Epoch, Millis, Zxid};
 
+/// The bounds of a delay that doubles.
+#[derive(Clone, Copy)]
+struct DelayBounds {
+    first_ms: u64,
+    longest_ms: u64,
+}
+
 /// The first and the longest delay after a repeated failure. The cause may be a broken link, so a
 /// server must not stay out for long.
-const FAILED_MS: (u64, u64) = (100, 5_000);
+const AFTER_FAILURE: DelayBounds = DelayBounds { first_ms: 100, longest_ms: 5_000 };
 
 /// The first and the longest delay after a refusal. The first is enough to elect another leader.
 /// The cause lasts until an administrator acts.
-const REFUSED_MS: (u64, u64) = (1_000, 60_000);
+const AFTER_REFUSAL: DelayBounds = DelayBounds { first_ms: 1_000, longest_ms: 60_000 };
 
 /// Why a learner left a leader before it served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,11 +48,13 @@ pub(crate) struct RejoinBackoff(BTreeMap<ServerId, Delay>);
 impl RejoinBackoff {
     /// Starts a delay, which doubles whenever the cause repeats. A first failure has none.
     pub(crate) fn begin(&mut self, now: Millis, leader: ServerId, cause: Cause) {
-        let previous_ms = self.0.get(&leader).filter(|it| it.cause == cause).map(|it| it.for_ms);
-        let doubled = |(first, max)| previous_ms.map(|ms| (2 * ms).clamp(first, max));
+        let previous = self.0.get(&leader).filter(|delay| delay.cause == cause);
+        let doubled = |bounds: DelayBounds| {
+            previous.map(|delay| (2 * delay.for_ms).clamp(bounds.first_ms, bounds.longest_ms))
+        };
         let for_ms = match cause {
-            Cause::Failed { .. } => doubled(FAILED_MS).unwrap_or(0),
-            Cause::Refused(_) => doubled(REFUSED_MS).unwrap_or(REFUSED_MS.0),
+            Cause::Failed { .. } => doubled(AFTER_FAILURE).unwrap_or(0),
+            Cause::Refused(_) => doubled(AFTER_REFUSAL).unwrap_or(AFTER_REFUSAL.first_ms),
         };
         self.0.insert(leader, Delay { cause, for_ms, until: now.plus(for_ms) });
     }
@@ -53,10 +62,14 @@ impl RejoinBackoff {
     /// Whether `notification` names a leader whose delay is not over.
     pub(crate) fn ignores(&self, now: Millis, notification: &Notification) -> bool {
         let Notification { state, vote, affiliation, .. } = *notification;
-        self.0.get(&vote.leader).filter(|it| now < it.until).is_some_and(|it| match it.cause {
+        let Some(delay) = self.0.get(&vote.leader) else { return false };
+        if now >= delay.until {
+            return false;
+        }
+        match delay.cause {
             Cause::Failed { epoch, .. } => state != ServerState::Looking && vote.epoch == epoch,
             // The real member may return while another server with its id is refused.
             Cause::Refused(refused) => refused == affiliation,
-        })
+        }
     }
 }

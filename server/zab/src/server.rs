@@ -3,8 +3,10 @@
 mod affiliation;
 #[cfg(test)]
 mod checker_hooks;
+mod hand_off;
 mod invariants;
 mod last_change;
+mod notifications;
 mod vote_right;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +23,7 @@ use crate::failover::Failover;
 use crate::history_comparison::HistoryComparison;
 use crate::io::{LinkId, MemberStatus, Output, Recovered};
 use crate::log_view::LogView;
-use crate::message::{Affiliation, Message, Notification, PreVote, ServerState};
+use crate::message::{Message, Notification};
 use crate::rejoin_backoff::RejoinBackoff;
 use crate::run::RunKind;
 use crate::vote::Vote;
@@ -30,17 +32,10 @@ use crate::zxid::{EPOCH_MAX, Epoch, Epochs, Millis, Zxid};
 /// The highest election round.
 pub(crate) const ROUND_MAX: u64 = i64::MAX as u64;
 
-/// How long a server waits for another leader after it transferred leadership.
-const HAND_OFF_WAIT_MS: u64 = 2_000;
-
 /// The minimum interval between two step-downs for the same voter. A voter that has accepted a
 /// later epoch needs only one, because the next leader picks an epoch that it can follow. The
 /// interval limits the disruption that a false claim can cause.
 const STEP_DOWN_INTERVAL_MS: u64 = 60_000;
-
-/// The minimum interval between responses to identical notifications, in exchanges that could
-/// otherwise loop forever.
-const RESPONSE_INTERVAL_MS: u64 = 200;
 
 /// The sequence number of an epoch save, counted from 1. It distinguishes two saves of the same
 /// epochs. That matters because the earlier confirmation does not cover the history written before
@@ -59,6 +54,51 @@ pub(crate) enum Transition {
     Lead,
     /// Follow the server that won the election.
     Follow(ServerId),
+}
+
+/// The cause of a leadership transfer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TransferTrigger {
+    /// `Input::HandOff` requested the transfer, so `Output::HandedOff` must follow.
+    HandOffInput,
+    /// The leader started the transfer itself, for example after a reconfiguration.
+    Internal,
+}
+
+/// The wait for a successor after a leadership transfer.
+#[derive(Clone, Debug, Hash)]
+struct PendingHandOff {
+    /// When this server becomes a candidate again.
+    until: Millis,
+    trigger: TransferTrigger,
+}
+
+/// A notification to which this server has responded.
+#[derive(Clone, Debug, Hash)]
+struct RecentResponse {
+    to: Notification,
+    at: Millis,
+}
+
+/// The transactions after `after` and up to `up_to`, none of which changes a znode.
+#[derive(Clone, Copy, Debug, Hash)]
+struct UnchangedRange {
+    after: Zxid,
+    up_to: Zxid,
+}
+
+/// A leader that this server does not rejoin while it leads `epoch`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct AvoidedLeader {
+    pub(crate) id: ServerId,
+    pub(crate) epoch: Epoch,
+}
+
+/// A candidate that is not in any known configuration.
+#[derive(Clone, Debug, Hash)]
+struct UnknownCandidate {
+    id: ServerId,
+    quorum_address: Bytes,
 }
 
 /// The state that all roles of a peer share.
@@ -82,19 +122,23 @@ pub(crate) struct Server {
     pub(crate) round: u64,
     /// The vote that this server reports while it follows or leads.
     pub(crate) vote: Vote,
+    /// The number of elections that this process has started.
     pub(crate) elections: u64,
+    /// The duration of the last completed election.
     pub(crate) election_ms: u64,
     member_status: MemberStatus,
     /// The version of the current configuration when this server last started or stopped serving.
     served_under: Zxid,
+    /// The epoch saves that the store has not confirmed, oldest first.
     saves_pending: VecDeque<Epochs>,
+    /// The number of epoch saves so far, which is also the [`SaveId`] of the last one.
     saves_requested: u64,
     links_dialed: u64,
     /// Set while leadership has been transferred and no successor has been seen yet.
     hand_off: Option<PendingHandOff>,
     /// The last notification from each peer that got a response, in exchanges where one side is not
     /// a voter.
-    recent_responses: BTreeMap<ServerId, (Notification, Millis)>,
+    recent_responses: BTreeMap<ServerId, RecentResponse>,
     /// When this server last stepped down for each voter that had accepted a later epoch.
     stepped_down_for: BTreeMap<ServerId, Millis>,
     /// The highest epoch accepted by a voter that could not follow this server. This server's next
@@ -106,22 +150,21 @@ pub(crate) struct Server {
     pub(crate) rejoin: RejoinBackoff,
     /// Whether the data had an ensemble id at startup.
     pub(crate) has_ensemble_id: bool,
-    /// The transactions after the first zxid and up to the second change no znode.
-    unchanged: Option<(Zxid, Zxid)>,
+    /// The newest transactions that change no znode. The range is outdated once the log has grown.
+    unchanged: Option<UnchangedRange>,
     /// The members whose latest notification since the start of the last election had this server's
     /// ensemble id, each with the capabilities that it showed.
     pub(crate) same_ensemble: BTreeMap<ServerId, Capabilities>,
     pub(crate) failover: Failover,
     /// A leader and epoch not to rejoin. That leader has stopped committing without stepping down,
     /// or this server cannot follow it.
-    pub(crate) avoided_leader: Option<(ServerId, Epoch)>,
+    pub(crate) avoided_leader: Option<AvoidedLeader>,
     /// Whether this server's fixed membership was found to be outdated and it has not served since.
     /// Its vote does not count meanwhile. Otherwise it could lead a minority, or alternately elect
     /// servers that it cannot follow, so that they never reach each other.
     pub(crate) is_outdated: bool,
-    /// The id and quorum address of the last candidate that a voter named and that is not in any
-    /// known configuration.
-    unknown_candidate: Option<(ServerId, Bytes)>,
+    /// The last unknown candidate that a voter named.
+    unknown_candidate: Option<UnknownCandidate>,
 }
 
 impl Server {
@@ -130,8 +173,10 @@ impl Server {
         assert!(epochs.current <= epochs.accepted, "the current epoch exceeds the accepted epoch");
         let trusted = recovered.trusted;
         let is_enabled = recovered.votes_with_all_voters;
-        let unchanged = recovered.is_disposable.then_some((Zxid::ZERO, recovered.last));
-        let (last, configurations) = (recovered.last, config.configurations.clone());
+        let last = recovered.last;
+        let whole_log = UnchangedRange { after: Zxid::ZERO, up_to: last };
+        let unchanged = recovered.is_disposable.then_some(whole_log);
+        let configurations = config.configurations.clone();
         let log = LogView::new(recovered, config.history_bytes_max);
         let vote = Vote { epoch: Epoch(0), zxid: Zxid(-1), leader: config.id };
         let mut server = Self {
@@ -381,7 +426,8 @@ impl Server {
     /// - The others have repeatedly failed to elect a leader without its vote.
     pub(crate) fn declines_leadership(&self) -> bool {
         let may_be_needed = self.configurations.next.is_some() || self.backoff.vote_may_be_needed();
-        self.backoff.until().is_some() && may_be_needed || self.lacks_required_history()
+        let votes_during_backoff = self.backoff.until().is_some() && may_be_needed;
+        votes_during_backoff || self.lacks_required_history()
     }
 
     pub(crate) fn backoff_deadline(&self) -> Option<Millis> {
@@ -419,143 +465,6 @@ impl Server {
     pub(crate) fn promised(&self) -> Epoch {
         self.epochs.accepted.max(self.promised_elsewhere)
     }
-
-    /// Returns the notification that a following or leading server sends to looking servers.
-    pub(crate) fn settled_notification(&self) -> Notification {
-        let state = match (self.vote.leader == self.id(), self.membership()) {
-            (true, _) => ServerState::Leading,
-            (false, Membership::Voter) => ServerState::Following,
-            (false, Membership::Observer) => ServerState::Observing,
-        };
-        self.notification(state, self.vote, self.round)
-    }
-
-    pub(crate) fn notification(&self, state: ServerState, vote: Vote, round: u64) -> Notification {
-        let current = &self.configurations.current;
-        let is_known = current.ensemble.is_member(vote.leader);
-        let leader_address = if is_known { None } else { self.address_of(vote.leader) };
-        let (configuration, affiliation) = (current.text.clone(), Affiliation::Unknown);
-        let suspects = self.failover.suspects_leader && self.may_vote();
-        let pre_vote = PreVote { suspects, wants_response: false };
-        let pre_vote = self.failover.timeout.is_enabled().then_some(pre_vote);
-        Notification {
-            state,
-            vote,
-            round,
-            configuration,
-            leader_address,
-            affiliation,
-            pre_vote,
-            history: None,
-        }
-    }
-
-    /// Returns the quorum address of `id` from the next configuration or from another server's
-    /// vote.
-    pub(crate) fn address_of(&self, id: ServerId) -> Option<Bytes> {
-        let next =
-            self.configurations.next.as_ref().and_then(|it| it.quorum_addresses.get(&id).cloned());
-        let candidate = || self.unknown_candidate.as_ref().filter(|(stranger, _)| *stranger == id);
-        next.or_else(|| candidate().map(|(_, leader_address)| leader_address.clone()))
-    }
-
-    /// Remembers the address of a voter's candidate if that candidate is not a known member.
-    pub(crate) fn record_candidate_address(&mut self, from: ServerId, notification: &Notification) {
-        let leader = notification.vote.leader;
-        if let Some(leader_address) = &notification.leader_address
-            && self.configurations.is_voter(from)
-            && !self.configurations.is_member(leader)
-        {
-            self.unknown_candidate = Some((leader, leader_address.clone()));
-        }
-    }
-
-    /// Rate-limits responses in an exchange where one side is not a voter. An Apache ZooKeeper
-    /// voter responds to every notification from a non-voter, and two zab-servers may each consider
-    /// the other a non-voter. Either exchange would never end.
-    pub(crate) fn should_respond(
-        &mut self,
-        now: Millis,
-        from: ServerId,
-        notification: &Notification,
-    ) -> bool {
-        // A non-member can claim any id, so expire the entries to keep the map bounded.
-        self.recent_responses.retain(|_, (_, at)| now.since(*at) < RESPONSE_INTERVAL_MS);
-        let is_new = self.recent_responses.get(&from).is_none_or(|(last, _)| last != notification);
-        if is_new {
-            self.recent_responses.insert(from, (notification.clone(), now));
-        }
-        is_new
-    }
-
-    /// Responds to a looking server with this server's leader. With fixed membership, a non-voter
-    /// does not respond.
-    pub(crate) fn respond_as_settled(
-        &mut self,
-        now: Millis,
-        from: ServerId,
-        notification: &Notification,
-        outputs: &mut Vec<Output>,
-    ) {
-        let is_looking = notification.state == ServerState::Looking;
-        if !is_looking || from == self.id() {
-            return;
-        }
-        if self.has_vote() || (self.sends_votes() && self.should_respond(now, from, notification)) {
-            let notification = Box::new(self.settled_notification());
-            outputs.push(Output::Notify { to: from, notification });
-        }
-    }
-
-    /// Starts waiting for another leader after a leadership transfer.
-    pub(crate) fn await_successor(&mut self, now: Millis, trigger: TransferTrigger) {
-        self.hand_off = Some(PendingHandOff { until: now.plus(HAND_OFF_WAIT_MS), trigger });
-    }
-
-    /// Whether this server transferred leadership and has seen no successor yet. It is not a
-    /// candidate meanwhile.
-    pub(crate) fn awaits_successor(&self) -> bool {
-        self.hand_off.is_some()
-    }
-
-    pub(crate) fn hand_off_deadline(&self) -> Option<Millis> {
-        self.hand_off.as_ref().map(|hand_off| hand_off.until)
-    }
-
-    /// Ends the hand-off, because another server leads or the wait timed out.
-    pub(crate) fn finish_hand_off(&mut self, outputs: &mut Vec<Output>) {
-        if self
-            .hand_off
-            .take()
-            .is_some_and(|hand_off| hand_off.trigger == TransferTrigger::HandOffInput)
-        {
-            outputs.push(Output::HandedOff);
-        }
-    }
-
-    /// Handles `Input::HandOff` on a server that does not lead. The hand-off completes immediately,
-    /// unless a transfer is still in progress.
-    pub(crate) fn on_hand_off(&mut self, outputs: &mut Vec<Output>) {
-        match &mut self.hand_off {
-            Some(hand_off) => hand_off.trigger = TransferTrigger::HandOffInput,
-            None => outputs.push(Output::HandedOff),
-        }
-    }
-}
-
-/// The cause of a leadership transfer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum TransferTrigger {
-    /// `Input::HandOff` requested the transfer, so `Output::HandedOff` must follow.
-    HandOffInput,
-    /// The leader started the transfer itself, for example after a reconfiguration.
-    Internal,
-}
-
-#[derive(Clone, Debug, Hash)]
-struct PendingHandOff {
-    until: Millis,
-    trigger: TransferTrigger,
 }
 
 /// Returns the election round after `round`.

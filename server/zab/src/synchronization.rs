@@ -134,7 +134,8 @@ mod tests {
     #[test]
     fn apache_learner_gets_a_snapshot_only_above_its_tail() {
         let leader_log = log(zxid(1, 3), &[(1, 4), (1, 5), (3, 1)]);
-        let (trunc, snap) = (SyncPlan::Trunc { to: zxid(1, 5) }, SyncPlan::Snap);
+        let trunc = SyncPlan::Trunc { to: zxid(1, 5) };
+        let snap = SyncPlan::Snap;
         let kinds = [Zab, APACHE, Apache { epoch_start: zxid(3, 0) }];
         for (case, committed, learner_last, plans) in [
             ("a later epoch has a commit", zxid(3, 1), zxid(1, 7), [trunc, snap, snap]),

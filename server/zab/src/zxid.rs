@@ -56,7 +56,9 @@ impl Epoch {
     #[must_use]
     pub(crate) fn is_plausible(self, known: Self, ahead_max: u32) -> bool {
         let left = EPOCH_MAX.0.saturating_sub(known.0);
-        self.0.saturating_sub(known.0) <= ahead_max.min(left / 2).max(left.min(1))
+        let one_epoch = left.min(1);
+        let jump_max = ahead_max.min(left / 2).max(one_epoch);
+        self.0.saturating_sub(known.0) <= jump_max
     }
 
     /// Returns the next epoch.
@@ -150,12 +152,14 @@ mod tests {
             let mut known = Epoch(0);
             for _ in 0..200_000 {
                 // Search for the highest plausible epoch.
-                let (mut low, mut high) = (known.0, u32::MAX);
+                let mut low = known.0;
+                let mut high = u32::MAX;
                 while low < high {
                     let middle = low + (high - low).div_ceil(2);
-                    match Epoch(middle).is_plausible(known, ahead_max) {
-                        true => low = middle,
-                        false => high = middle - 1,
+                    if Epoch(middle).is_plausible(known, ahead_max) {
+                        low = middle;
+                    } else {
+                        high = middle - 1;
                     }
                 }
                 assert!(low <= EPOCH_MAX.0);

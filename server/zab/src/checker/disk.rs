@@ -45,12 +45,14 @@ impl Disk {
                 Input::Durable { append }
             }
             Operation::SaveEpochs(epochs) => {
-                (self.accepted, self.current) = (epochs.accepted, epochs.current);
+                self.accepted = epochs.accepted;
+                self.current = epochs.current;
                 Input::EpochsSaved { epochs }
             }
             Operation::Truncate(after) => {
                 assert!(after >= self.snapshot.last(), "a truncation keeps the only snapshot");
-                (self.history, *applied) = (self.history.up_to(after), applied.up_to(after));
+                self.history = self.history.up_to(after);
+                *applied = applied.up_to(after);
                 Input::Truncated { after }
             }
             Operation::PrepareInstall(zxid) => {
@@ -58,7 +60,9 @@ impl Disk {
                 return None;
             }
             Operation::Install(zxid, snapshot) => {
-                (self.history, self.snapshot, *applied) = (snapshot, snapshot, snapshot);
+                self.history = snapshot;
+                self.snapshot = snapshot;
+                *applied = snapshot;
                 Input::SnapshotInstalled { zxid }
             }
             Operation::Read(link, after) => Input::LogRead { link, entries: self.read(after) },
@@ -67,11 +71,15 @@ impl Disk {
 
     /// Reads the transactions that follow `after`, which must be in the log.
     fn read(&self, after: Zxid) -> Result<Vec<(Zxid, Bytes)>, LogReadError> {
-        let (found, entries) =
-            (self.history.up_to(after).last(), self.history.entries_after(after));
-        match (found > self.snapshot.last() && !entries.is_empty()).then_some(found) {
-            Some(found) if found == after => Ok(entries),
-            preceding => Err(LogReadError { message: "not in the log".into(), preceding }),
+        let found = self.history.up_to(after).last();
+        let entries = self.history.entries_after(after);
+        let is_in_log = found > self.snapshot.last() && !entries.is_empty();
+        if is_in_log && found == after {
+            return Ok(entries);
         }
+        Err(LogReadError {
+            message: "not in the log".into(),
+            preceding: is_in_log.then_some(found),
+        })
     }
 }

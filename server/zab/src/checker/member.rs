@@ -100,8 +100,16 @@ impl Member {
         peer.set_has_ensemble_id(true);
         // As in production, a commit is delivered without waiting for the local disk.
         peer.set_unsynced_bytes_max(now, 1000, outputs);
-        let (pending, applied) = (VecDeque::new(), disk.history);
-        Self { peer, now, disk, pending, applied, is_serving: false, dialed: None, flushes: 0 }
+        Self {
+            peer,
+            now,
+            disk,
+            pending: VecDeque::new(),
+            applied: disk.history,
+            is_serving: false,
+            dialed: None,
+            flushes: 0,
+        }
     }
 
     pub(super) fn fingerprint(&self) -> u64 {
@@ -110,7 +118,12 @@ impl Member {
     }
 
     pub(super) fn summary(&self) -> Summary {
-        let read = |it: &Operation| if let Operation::Read(link, _) = it { 1 << link.0 } else { 0 };
+        let mut reads = 0;
+        for operation in &self.pending {
+            if let Operation::Read(link, _) = operation {
+                reads |= 1 << link.0;
+            }
+        }
         Summary {
             phase: self.peer.phase(),
             leader: self.peer.status().leader.map(|id| id.0 as u8),
@@ -119,12 +132,14 @@ impl Member {
             can_propose: self.peer.next_zxid().is_some(),
             has_dialed: self.dialed.is_some(),
             flushes: self.flushes,
-            reads: self.pending.iter().fold(0, |reads, it| reads | read(it)),
+            reads,
         }
     }
 
     pub(super) fn handle(&mut self, event: Event, context: &mut Context) {
-        let (mut outputs, mut snapshot, disk) = (Vec::new(), History::default(), self.disk);
+        let mut outputs = Vec::new();
+        let mut snapshot = History::default();
+        let disk = self.disk;
         let Context { bounds, is_replay, .. } = *context;
         match event {
             Event::Restart(id) => *self = Self::start(id, disk, &bounds, &mut outputs),
@@ -132,7 +147,11 @@ impl Member {
             Event::Propose => _ = self.peer.propose(self.now, PAYLOAD, &mut outputs),
             _ => {}
         }
-        let print = |id, text: Arguments| _ = is_replay.then(|| println!("    s{id} {text}"));
+        let print = |id, text: Arguments| {
+            if is_replay {
+                println!("    s{id} {text}");
+            }
+        };
         let id = self.peer.status().id;
         if let Some(input) = self.input(event, &context.packets, &mut snapshot) {
             print(id, format_args!("gets {input:x?}"));
@@ -171,16 +190,16 @@ impl Member {
         Some(match event {
             Event::Connected(Link::Dialed) => Input::LinkDialed { link: id(Link::Dialed) },
             Event::Connected(link) => Input::LinkAccepted { link: id(link) },
-            Event::Receive(link, packet) => match (id(link), packets.get(packet).clone()) {
-                (link, Packet::Message(message, history)) => {
+            Event::Receive(link, packet) => {
+                let link = id(link);
+                if let Packet::Message(message, history) = packets.get(packet).clone() {
                     *snapshot = history;
                     Input::Message { link, message }
-                }
-                (link, _) => {
+                } else {
                     self.forget(link);
                     Input::LinkDown { link }
                 }
-            },
+            }
             Event::Flushed(number) => {
                 self.flushes &= !(1 << number);
                 Input::Flushed { link: LinkId(number.into()) }
@@ -199,9 +218,10 @@ impl Member {
 
     /// Returns `None` for a dialed link that is gone.
     fn link(&self, id: LinkId) -> Option<Link> {
-        match id.is_dialed() {
-            true => (self.dialed == Some(id)).then_some(Link::Dialed),
-            false => Some(Link::Accepted(id.0 as u8)),
+        if id.is_dialed() {
+            (self.dialed == Some(id)).then_some(Link::Dialed)
+        } else {
+            Some(Link::Accepted(id.0 as u8))
         }
     }
 
@@ -223,7 +243,8 @@ impl Member {
     }
 
     fn execute(&mut self, output: Output, snapshot: History, context: &mut Context) {
-        let (pending, Context { packets, effects, .. }) = (&mut self.pending, context);
+        let Context { packets, effects, .. } = context;
+        let pending = &mut self.pending;
         match output {
             Output::Notify { to, mut notification } => {
                 notification.affiliation = Affiliation::SameEnsemble;
@@ -235,8 +256,10 @@ impl Member {
             }
             Output::Send { link, message } => {
                 let Some(link) = self.link(link) else { return };
-                let ids = message.into_packets().map(|it| packets.id(self.packet(it)));
-                effects.extend(ids.map(|packet| Effect::Send(link, packet)));
+                for single in message.into_packets() {
+                    let packet = packets.id(self.packet(single));
+                    effects.push(Effect::Send(link, packet));
+                }
             }
             Output::Flush { link } => self.flushes |= 1 << link.0,
             Output::Close { link, .. } => {

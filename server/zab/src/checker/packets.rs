@@ -19,12 +19,20 @@ pub(super) enum Packet {
     Down,
 }
 
+/// A queue that is not empty.
+#[derive(Clone, Copy)]
+struct Queue {
+    first: PacketId,
+    rest: QueueId,
+}
+
 #[derive(Default)]
 pub(super) struct Packets {
     packets: Vec<Packet>,
     ids: Map<Packet, PacketId>,
-    /// The first packet and the rest of each queue, starting with queue 1.
-    queues: Vec<(PacketId, QueueId)>,
+    /// The queues, starting with queue 1.
+    queues: Vec<Queue>,
+    /// The result of each [`Self::push`] so far, by its arguments.
     pushed: Map<(QueueId, PacketId), QueueId>,
 }
 
@@ -42,7 +50,7 @@ impl Packets {
 
     /// Removes the first packet of a queue that is not empty.
     pub(super) fn pop(&self, queue: &mut QueueId) -> PacketId {
-        let (first, rest) = self.queues[*queue as usize - 1];
+        let Queue { first, rest } = self.queues[*queue as usize - 1];
         *queue = rest;
         first
     }
@@ -52,10 +60,12 @@ impl Packets {
         if let Some(known) = self.pushed.get(&(queue, packet)) {
             return *known;
         }
-        let mut rest = queue;
-        let longer = match queue {
-            EMPTY => (packet, EMPTY),
-            _ => (self.pop(&mut rest), self.push(rest, packet)),
+        let longer = if queue == EMPTY {
+            Queue { first: packet, rest: EMPTY }
+        } else {
+            let mut rest = queue;
+            let first = self.pop(&mut rest);
+            Queue { first, rest: self.push(rest, packet) }
         };
         self.queues.push(longer);
         self.pushed.insert((queue, packet), self.queues.len() as QueueId);

@@ -46,7 +46,10 @@ pub(super) fn search(bounds: Bounds, states_max: usize) -> Result<Reached, (Fail
     let start = World::new(&mut search.tables, bounds).map_err(Failure::Violation);
     match start.and_then(|world| search.visit(&world)) {
         Ok(()) => Ok(search.reached),
-        Err(failure) => Err((failure, search.path.iter().map(name).collect::<Vec<_>>().join(" "))),
+        Err(failure) => {
+            let names: Vec<_> = search.path.iter().map(name).collect();
+            Err((failure, names.join(" ")))
+        }
     }
 }
 
@@ -65,7 +68,8 @@ impl Search {
         let first = self.actions.len();
         world.list_actions(&self.tables, &mut self.actions);
         for index in first..self.actions.len() {
-            let (mut next, action) = (*world, self.actions[index]);
+            let action = self.actions[index];
+            let mut next = *world;
             self.path.push(action);
             next.apply(&mut self.tables, action).map_err(Failure::Violation)?;
             self.visit(&next)?;

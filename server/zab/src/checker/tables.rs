@@ -10,6 +10,15 @@ use super::properties::Violation;
 
 pub(super) type MemberId = u32;
 
+/// The result of an event on one server.
+#[derive(Clone)]
+pub(super) struct Outcome {
+    /// The server's state after the event.
+    pub(super) member: MemberId,
+    /// The position of the event's effects in [`Context::effects`].
+    pub(super) effects: Range<usize>,
+}
+
 #[derive(Default)]
 pub(super) struct Tables {
     pub(super) context: Context,
@@ -17,7 +26,7 @@ pub(super) struct Tables {
     #[expect(clippy::vec_box, reason = "a member is large, and the vector may be half empty")]
     members: Vec<Box<Member>>,
     ids: Map<u64, MemberId>,
-    results: Map<(MemberId, Event), (MemberId, Range<usize>)>,
+    results: Map<(MemberId, Event), Outcome>,
 }
 
 impl Tables {
@@ -29,13 +38,11 @@ impl Tables {
         })
     }
 
-    /// Returns the state after an event, and the position of its effects in [`Context::effects`].
-    pub(super) fn handle(
-        &mut self,
-        id: MemberId,
-        event: Event,
-    ) -> Result<(MemberId, Range<usize>), Violation> {
-        if let Some(known) = self.results.get(&(id, event)).filter(|_| !self.context.is_replay) {
+    /// Runs an event on the state `id`, unless its result is known.
+    pub(super) fn handle(&mut self, id: MemberId, event: Event) -> Result<Outcome, Violation> {
+        if !self.context.is_replay
+            && let Some(known) = self.results.get(&(id, event))
+        {
             return Ok(known.clone());
         }
         let mut member = self.members[id as usize].clone();
@@ -45,7 +52,8 @@ impl Tables {
             let literal = panic.downcast_ref::<&str>().map(|it| it.to_string());
             Violation::Assertion(literal.or(panic.downcast_ref().cloned()).unwrap_or_default())
         })?;
-        let result = (self.id(member), first..self.context.effects.len());
+        let result =
+            Outcome { member: self.id(member), effects: first..self.context.effects.len() };
         self.results.insert((id, event), result.clone());
         Ok(result)
     }

@@ -87,7 +87,8 @@ impl World {
     /// Returns a link that `id` can dial. Its number must not be in a pending read of the log,
     /// because the core relies on link ids being unique.
     fn free_link(&self, tables: &Tables, id: u8) -> Option<u8> {
-        let reads = (0..SERVERS).fold(0, |reads, it| reads | self.summary(tables, it).reads);
+        let reads =
+            (0..SERVERS).fold(0, |reads, server| reads | self.summary(tables, server).reads);
         (2 * id..2 * id + 2).find(|link| self.network.is_unused(*link) && reads & 1 << link == 0)
     }
 
@@ -101,17 +102,24 @@ impl World {
                 && self.free_link(tables, *id).is_some()
         };
         let Network { inboxes, votes, .. } = &self.network;
-        ((0..SERVERS).filter(|id| summary(*id).is_writing).map(Step::Write))
-            .chain((0..ENDS).filter(|end| inboxes[*end as usize] != EMPTY).map(Step::Receive))
-            .chain((0..LINKS).filter(|link| flushes & 1 << link != 0).map(Step::Flushed))
-            .chain((0..SERVERS * SERVERS).filter(|at| votes[*at as usize] != EMPTY).map(Step::Vote))
-            .chain((0..SERVERS).filter(redials).map(Step::Redial))
+        let writing_servers = (0..SERVERS).filter(|id| summary(*id).is_writing);
+        let receiving_ends = (0..ENDS).filter(|end| inboxes[*end as usize] != EMPTY);
+        let flushing_links = (0..LINKS).filter(|link| flushes & 1 << link != 0);
+        let votes_in_flight = (0..SERVERS * SERVERS).filter(|at| votes[*at as usize] != EMPTY);
+        let redialing_servers = (0..SERVERS).filter(redials);
+        writing_servers
+            .map(Step::Write)
+            .chain(receiving_ends.map(Step::Receive))
+            .chain(flushing_links.map(Step::Flushed))
+            .chain(votes_in_flight.map(Step::Vote))
+            .chain(redialing_servers.map(Step::Redial))
             .find(|step| accept(*step))
     }
 
     /// Appends the possible actions to `actions`.
     pub(super) fn list_actions(&self, tables: &Tables, actions: &mut Vec<Action>) {
-        let (left, has_fixed_order) = (self.left, self.left.delays.is_some());
+        let left = self.left;
+        let has_fixed_order = left.delays.is_some();
         let by_votes = tables.context.bounds.elections == Elections::ByVotes;
         let mut add = |is_possible: bool, action| {
             if is_possible {
@@ -142,10 +150,15 @@ impl World {
             add(summary.can_propose && left.transactions > 0, Action::Propose(id));
         }
         add(left.power_cuts > 0, Action::PowerCut);
-        for id in (0..SERVERS).filter(|_| left.faults > 0) {
+        if left.faults == 0 {
+            return;
+        }
+        for id in 0..SERVERS {
             let summary = self.summary(tables, id);
             add(true, Action::Crash(id));
-            (2 * id..2 * id + 2).for_each(|it| add(self.network.is_up(it), Action::Break(it)));
+            for link in 2 * id..2 * id + 2 {
+                add(self.network.is_up(link), Action::Break(link));
+            }
             add(by_votes || summary.phase != Phase::Election, Action::Timeout(id));
             add(summary.can_propose, Action::HandOff(id));
         }
@@ -196,33 +209,40 @@ impl World {
     }
 
     fn run(&mut self, tables: &mut Tables, step: Step) -> Result<(), Violation> {
-        let (id, event) = match step {
-            Step::Write(id) => (id, Event::Write),
+        match step {
+            Step::Write(id) => self.handle(tables, id, Event::Write),
             Step::Receive(end) => {
                 let (id, link) = self.network.owner(end);
-                (id, Event::Receive(link, self.network.receive(end, &tables.context.packets)))
+                let packet = self.network.receive(end, &tables.context.packets);
+                self.handle(tables, id, Event::Receive(link, packet))
             }
-            Step::Flushed(link) => (self.network.owner(2 * link + 1).0, Event::Flushed(link)),
+            Step::Flushed(link) => {
+                let (acceptor, _) = self.network.owner(2 * link + 1);
+                self.handle(tables, acceptor, Event::Flushed(link))
+            }
             Step::Vote(at) => {
                 let vote = tables.context.packets.pop(&mut self.network.votes[at as usize]);
-                (at / SERVERS, Event::Vote(at % SERVERS, vote))
+                let receiver = at / SERVERS;
+                let sender = at % SERVERS;
+                self.handle(tables, receiver, Event::Vote(sender, vote))
             }
             Step::Redial(id) => {
                 // Without votes, a learner gives up at once on a server that no longer leads.
-                let leads =
-                    self.summary(tables, id).leader.is_some_and(|it| self.leads(tables, it));
+                let leader = self.summary(tables, id).leader;
+                let leads = leader.is_some_and(|leader| self.leads(tables, leader));
                 let dials = leads || tables.context.bounds.elections == Elections::ByVotes;
-                (id, if dials { Event::Redial } else { Event::Timeout })
+                let event = if dials { Event::Redial } else { Event::Timeout };
+                self.handle(tables, id, event)
             }
-        };
-        self.handle(tables, id, event)
+        }
     }
 
     fn handle(&mut self, tables: &mut Tables, id: u8, event: Event) -> Result<(), Violation> {
-        let effects;
-        (self.members[id as usize], effects) = tables.handle(self.members[id as usize], event)?;
-        for index in effects {
-            let (network, packets) = (&mut self.network, &mut tables.context.packets);
+        let outcome = tables.handle(self.members[id as usize], event)?;
+        self.members[id as usize] = outcome.member;
+        for index in outcome.effects {
+            let network = &mut self.network;
+            let packets = &mut tables.context.packets;
             match tables.context.effects[index] {
                 Effect::Dial(leader) => self.dial(tables, id, leader)?,
                 Effect::Send(link, packet) => network.send(id, link, packet, packets),

@@ -1,10 +1,16 @@
 //! Handles LEADERINFO and NEWLEADER, with which a learner promises to an epoch and then adopts it.
 
 use super::{Following, PacketResult, PromiseCounts, Stage, UpToDate};
+use crate::durable::Durable;
 use crate::io::Output;
-use crate::server::Server;
+use crate::message::Message;
+use crate::server::{Server, send};
 use crate::violation::LeaderViolation;
 use crate::zxid::{Epoch, Epochs, Zxid};
+
+/// The last zxid of a log that shares nothing with any other. An Apache ZooKeeper server without a
+/// database reports it.
+const NO_HISTORY: Zxid = Zxid(-1);
 
 impl Following {
     pub(super) fn on_leader_info(
@@ -16,7 +22,9 @@ impl Following {
         if !matches!(self.stage, Stage::AwaitingEpoch) {
             return Err(LeaderViolation::OutOfOrder { packet: "LEADERINFO" });
         }
-        (self.epoch, self.common, self.has_equal_snapshot) = (epoch, None, false);
+        self.epoch = epoch;
+        self.common = None;
+        self.has_equal_snapshot = false;
         let affiliation = server.affiliation_of_leader(self.leader, self.capabilities);
         self.affiliation = affiliation.ok_or(LeaderViolation::OtherServer)?;
         let Epochs { accepted, current } = server.epochs;
@@ -30,25 +38,49 @@ impl Following {
         if !epoch.is_plausible(accepted, u32::MAX) {
             return Err(LeaderViolation::ImplausibleEpoch { epoch, accepted });
         }
-        let (save, promise_counts) = if epoch > accepted {
-            let epochs = Epochs { accepted: epoch, ..server.epochs };
-            let promise_counts = if server.may_support(server.vote) {
-                PromiseCounts::Yes
-            } else {
-                PromiseCounts::No
-            };
-            (server.save_epochs(epochs, outputs), promise_counts)
-        } else {
-            (server.last_save(), PromiseCounts::No)
-        };
+        let is_new_promise = epoch > accepted;
+        let counts = is_new_promise && server.may_support(server.vote);
         #[cfg(test)]
-        let promise_counts = match crate::checker::Bug::CountsSecondPromise.is_injected() {
-            true if current < epoch => PromiseCounts::Yes,
-            _ => promise_counts,
+        let counts =
+            counts || (crate::checker::Bug::CountsSecondPromise.is_injected() && current < epoch);
+        let promise_counts = if counts { PromiseCounts::Yes } else { PromiseCounts::No };
+        let save = if is_new_promise {
+            server.save_epochs(Epochs { accepted: epoch, ..server.epochs }, outputs)
+        } else {
+            server.last_save()
         };
         self.stage = Stage::Promising { save, promise_counts };
         self.advance_stage(server, outputs);
         Ok(())
+    }
+
+    /// Sends ACKEPOCH, now that the promise in `epochs` is on disk.
+    pub(super) fn send_ack_epoch(
+        &mut self,
+        server: &Server,
+        epochs: Durable<Epochs>,
+        promise_counts: PromiseCounts,
+        outputs: &mut Vec<Output>,
+    ) {
+        assert_eq!(epochs.get().accepted, self.epoch, "ACKEPOCH follows a durable promise");
+        let counts = promise_counts == PromiseCounts::Yes;
+        let current = counts.then_some(epochs.get().current);
+        let is_checked = server.trusted || !server.comparison.reported.is_empty();
+        assert!(
+            current.is_none_or(|current| is_checked && current < self.epoch),
+            "a promise counts only for a new epoch and from a trusted or compared database"
+        );
+        // Only a promise that does not count may report less than the vote did.
+        if counts {
+            self.repeats = None;
+        }
+        let last = match self.repeats {
+            Some(kept) => Zxid(kept.0 - 1),
+            None if self.needs_snapshot.is_some() && !counts => NO_HISTORY,
+            None => server.reported_summary().last,
+        };
+        self.stage = Stage::AwaitingPlan;
+        send(self.link, Message::AckEpoch { current, last }, outputs);
     }
 
     pub(super) fn on_new_leader(
@@ -73,7 +105,7 @@ impl Following {
         let save = server.save_epochs(epochs, outputs);
         #[cfg(test)]
         if crate::checker::Bug::AcksNewLeaderEarly.is_injected() {
-            crate::server::send(self.link, crate::Message::Ack { zxid: epoch.start() }, outputs);
+            send(self.link, Message::Ack { zxid: epoch.start() }, outputs);
         }
         self.stage = Stage::Adopting { save, buffered, up_to_date: UpToDate::Awaited };
         Ok(())

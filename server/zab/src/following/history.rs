@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Comparison, DIAL_PAUSE_MS, Following, PacketResult, Stage};
+use super::{Common, Comparison, DIAL_PAUSE_MS, Following, PacketResult, Stage};
 use crate::capabilities::Capabilities;
 use crate::io::{Output, SetAside};
 use crate::message::Affiliation;
@@ -26,9 +26,9 @@ use crate::zxid::Zxid;
 
 impl Following {
     fn is_leader_proven(&self) -> bool {
-        match self.common {
-            Some((_, Comparison::Equal)) => true,
-            Some((_, Comparison::Different)) => false,
+        match self.common.map(|common| common.comparison) {
+            Some(Comparison::Equal) => true,
+            Some(Comparison::Different) => false,
             _ => self.affiliation == Affiliation::SameEnsemble,
         }
     }
@@ -41,7 +41,7 @@ impl Following {
 
     /// Whether the leader's plan does not apply to this server's log, which has only sessions.
     fn must_dispose(&self, server: &Server) -> bool {
-        matches!(self.common, Some((_, Comparison::Different)))
+        self.common.is_some_and(|common| common.comparison == Comparison::Different)
             || server.reported_summary().last < server.log.last()
     }
 
@@ -63,14 +63,15 @@ impl Following {
 
     /// Compares the leader's transaction `zxid` with this server's.
     pub(super) fn compare(&mut self, server: &Server, zxid: Zxid, header: &Bytes) -> PacketResult {
-        let comparison = match (server.log.header(zxid), header.is_empty()) {
-            (Some(own), false) if own == header => Comparison::Equal,
-            (Some(_), false) if server.last_change() == Zxid::ZERO => Comparison::Different,
-            (Some(_), false) => return Err(LeaderViolation::OtherTransaction { zxid }),
-            (None, true) => Comparison::BothInSnapshots,
-            (Some(_), true) | (None, false) => Comparison::Impossible,
+        let comparison = match server.log.header(zxid) {
+            None if header.is_empty() => Comparison::BothInSnapshots,
+            None => Comparison::Impossible,
+            Some(_) if header.is_empty() => Comparison::Impossible,
+            Some(own) if own == header => Comparison::Equal,
+            Some(_) if server.last_change() == Zxid::ZERO => Comparison::Different,
+            Some(_) => return Err(LeaderViolation::OtherTransaction { zxid }),
         };
-        self.common = Some((zxid, comparison));
+        self.common = Some(Common { zxid, comparison });
         Ok(())
     }
 
@@ -88,14 +89,15 @@ impl Following {
         let has_restarted = server.log.committed() == Zxid::ZERO && last > Zxid::ZERO;
         let needs_proof = self.capabilities.contains(Capabilities::HISTORY_CHECK)
             || (has_restarted && server.has_ensemble_id);
-        let is_accepted = self.is_leader_proven()
-            || self.common == Some((last, Comparison::BothInSnapshots))
-            || !needs_proof;
+        let ends_in_both_snapshots =
+            self.common == Some(Common { zxid: last, comparison: Comparison::BothInSnapshots });
+        let is_accepted = self.is_leader_proven() || ends_in_both_snapshots || !needs_proof;
         if is_accepted && self.needs_snapshot.is_none() {
             return Ok(());
         }
         // The log may end with the start of an epoch, which the leader's snapshot need not reach.
-        self.request_proof(server, "DIFF", self.common.map_or(last, |(zxid, _)| zxid), outputs)
+        let kept = self.common.map_or(last, |common| common.zxid);
+        self.request_proof(server, "DIFF", kept, outputs)
     }
 
     /// Requests the transaction `kept` from a leader that sends no header, or else a snapshot.
@@ -155,7 +157,8 @@ impl Following {
             self.needs_snapshot = None;
             return self.request_snapshot("TRUNC", kept.min(to), outputs);
         }
-        let (last, committed) = (server.log.last(), server.log.committed());
+        let last = server.log.last();
+        let committed = server.log.committed();
         if to > last || to < Zxid::ZERO {
             return Err(LeaderViolation::TruncOutOfRange { to, committed, last });
         }
@@ -209,8 +212,11 @@ impl Following {
         }
         // The start of an epoch is no transaction, so no leader lacks it.
         let is_epoch_start = committed > Zxid::ZERO && committed.counter() == 0;
-        let kept = self.needs_snapshot.or(self.common.map(|(zxid, _)| zxid));
-        let common = kept.filter(|_| !is_epoch_start).map_or(to, |kept| kept.min(to));
+        let compared = self.common.map(|common| common.zxid);
+        let common = match self.needs_snapshot.or(compared) {
+            Some(kept) if !is_epoch_start => kept.min(to),
+            _ => to,
+        };
         let may_lack_writes = self.may_lack_writes(server, common);
         if common < committed && may_lack_writes && !server.may_discard_committed() {
             return Err(LeaderViolation::LosesCommitted { after: common, committed });

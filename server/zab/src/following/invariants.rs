@@ -100,7 +100,7 @@ impl Following {
             "the buffer's byte count is the size of its proposals"
         );
         debug_assert!(
-            buffered.iter().skip_while(|it| it.committed).all(|it| !it.committed),
+            buffered.iter().skip_while(|earlier| earlier.committed).all(|later| !later.committed),
             "buffered proposals are committed in order"
         );
     }

@@ -67,7 +67,8 @@ impl Following {
             monitor.one_way_intervals = ONE_WAY_INTERVALS;
             return Ok(());
         };
-        (monitor.one_way_intervals, monitor.silent_intervals) = (0, 0);
+        monitor.one_way_intervals = 0;
+        monitor.silent_intervals = 0;
         // Measure one heartbeat per round trip. The echoes that queued up during an outage would
         // otherwise look like delays of every length.
         if sent_at >= monitor.measured_at {
@@ -110,9 +111,11 @@ impl Following {
     }
 
     fn ask_voters(&self, server: &mut Server, outputs: &mut Vec<Output>) {
-        let is_first = !std::mem::replace(&mut server.failover.suspects_leader, true);
+        let is_first = !server.failover.suspects_leader;
+        server.failover.suspects_leader = true;
         if is_first {
-            let (leader, silent_ms) = (self.leader, self.silent_ms(server));
+            let leader = self.leader;
+            let silent_ms = self.silent_ms(server);
             server.failover.report(FailoverEvent::LeaderSuspected { leader, silent_ms }, outputs);
         }
         for voter in server.configurations.voters() {
@@ -175,12 +178,15 @@ impl Following {
             "a learner abandons only a suspected leader"
         );
         let own = server.may_vote().then_some(server.id());
-        if !server.configurations.is_quorum(self.monitor.agreeing.iter().chain(&own))
-            || server.has_vote() && !server.failover.is_supported_by_all(&server.configurations)
-        {
+        let agreeing = self.monitor.agreeing.iter().chain(&own);
+        if !server.configurations.is_quorum(agreeing) {
             return None;
         }
-        let (leader, silent_ms) = (self.leader, self.silent_ms(server));
+        if server.has_vote() && !server.failover.is_supported_by_all(&server.configurations) {
+            return None;
+        }
+        let leader = self.leader;
+        let silent_ms = self.silent_ms(server);
         let failover = &mut server.failover;
         failover.on_abandoned(leader, Millis(now.0.saturating_sub(silent_ms)));
         failover.extend_session_grace(self.last_received_at.plus(server.config.sync_limit_ms()));

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{BufferedProposal, Following, PacketResult, Stage};
 use crate::io::Output;
-use crate::server::Server;
+use crate::server::{AvoidedLeader, Server};
 use crate::violation::LeaderViolation;
 use crate::zxid::Zxid;
 
@@ -23,18 +23,15 @@ impl Following {
             Stage::Broadcast { .. } => None,
             _ => return Err(LeaderViolation::OutOfOrder { packet: "PROPOSAL" }),
         };
-        let end = buffered
-            .as_ref()
-            .and_then(|buffered| buffered.back())
-            .map_or(server.log.last(), |last| last.zxid);
-        match buffered {
-            // Skip the duplicate. A leader may start forwarding at or below the zxid of its SNAP.
-            Some(_) if zxid <= end => return Ok(()),
-            None if zxid <= end => {
-                server.avoided_leader = Some((self.leader, self.epoch));
-                return Err(LeaderViolation::DuplicateProposal { zxid });
+        let newest_buffered = buffered.as_ref().and_then(|buffered| buffered.back());
+        let end = newest_buffered.map_or(server.log.last(), |proposal| proposal.zxid);
+        if zxid <= end {
+            if buffered.is_some() {
+                // Skip the duplicate. A leader may start forwarding at or below its SNAP's zxid.
+                return Ok(());
             }
-            _ => {}
+            server.avoided_leader = Some(AvoidedLeader { id: self.leader, epoch: self.epoch });
+            return Err(LeaderViolation::DuplicateProposal { zxid });
         }
         if !zxid.follows(end) || zxid.counter() == 0 || zxid.epoch() > self.epoch {
             return Err(LeaderViolation::ProposalGap { zxid, end });
@@ -78,7 +75,8 @@ impl Following {
                     return Ok(());
                 }
                 // Writing a large snapshot takes long, so the buffer may be too long for a scan.
-                match buffered.get_mut(buffered.partition_point(|buffered| buffered.committed)) {
+                let oldest_pending = buffered.partition_point(|proposal| proposal.committed);
+                match buffered.get_mut(oldest_pending) {
                     Some(head) if head.zxid == zxid => {
                         head.committed = true;
                         Ok(())

@@ -1,7 +1,6 @@
 //! How a learner reacts to a new configuration or to a change of leader.
 
 use super::{Following, Stage};
-use crate::configuration::Configuration;
 use crate::ensemble::ServerId;
 use crate::io::Output;
 use crate::message::{Notification, ServerState};
@@ -80,9 +79,10 @@ impl Following {
         adopted: Zxid,
         outputs: &mut Vec<Output>,
     ) {
-        let is_committed = |it: &Configuration| it.version <= adopted || it.version.counter() == 0;
-        if let Some(offered) = self.offered.take().filter(is_committed) {
-            server.configure(|it| it.adopt(offered), outputs);
+        let Some(offered) = self.offered.take() else { return };
+        let is_committed = offered.version <= adopted || offered.version.counter() == 0;
+        if is_committed {
+            server.configure(|configurations| configurations.adopt(offered), outputs);
         }
     }
 }

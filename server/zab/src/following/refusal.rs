@@ -5,7 +5,7 @@ use crate::ensemble::Membership;
 use crate::io::{LinkId, Obstacle, Output};
 use crate::message::Affiliation;
 use crate::rejoin_backoff::Cause;
-use crate::server::{Server, Transition};
+use crate::server::{AvoidedLeader, Server, Transition};
 use crate::violation::LeaderViolation;
 use crate::zxid::{Epoch, Millis};
 
@@ -62,10 +62,11 @@ impl Following {
     }
 
     pub(crate) fn avoid_leader(&self, server: &mut Server, link: LinkId) -> bool {
-        if link == self.link {
-            server.avoided_leader = Some((self.leader, self.epoch));
-            server.is_outdated = true;
+        if link != self.link {
+            return false;
         }
-        link == self.link
+        server.avoided_leader = Some(AvoidedLeader { id: self.leader, epoch: self.epoch });
+        server.is_outdated = true;
+        true
     }
 }

@@ -5,7 +5,6 @@
 //! `eb5989e`, or a server without `reconfigEnabled`. It would win every election and have no
 //! followers, although both versions list the same members.
 
-use crate::configuration::Configuration;
 use crate::ensemble::ServerId;
 use crate::server::Server;
 use crate::zxid::Zxid;
@@ -22,8 +21,8 @@ pub(super) fn version(server: &Server, leader: ServerId, dials: u32) -> Zxid {
     }
     let text = server.peer_configurations.get(&leader);
     let theirs = text.and_then(|text| server.config.codec.decode_text(text));
-    let is_same = |it: &Configuration| {
-        it.ensemble == own.ensemble && it.quorum_addresses == own.quorum_addresses
-    };
-    theirs.filter(is_same).map_or(own.version, |theirs| theirs.version.min(own.version))
+    let Some(theirs) = theirs else { return own.version };
+    let has_same_members =
+        theirs.ensemble == own.ensemble && theirs.quorum_addresses == own.quorum_addresses;
+    if has_same_members { theirs.version.min(own.version) } else { own.version }
 }

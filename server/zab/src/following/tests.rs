@@ -33,7 +33,8 @@ fn propose(counter: u32) -> Message {
 /// Sends the learner one committed transaction, as a leader does before NEWLEADER.
 fn receive_committed(server: &mut Server, following: &mut Following, now: Millis, counter: u32) {
     for message in [propose(counter), Message::Commit { zxid: zxid(counter) }] {
-        let (link, outputs) = (following.link, &mut Vec::new());
+        let link = following.link;
+        let outputs = &mut Vec::new();
         assert_eq!(following.on_message(server, now, link, message, outputs), None);
     }
 }
@@ -63,7 +64,8 @@ fn backlog_accepts_one_transaction_of_any_size() {
     let payload = Bytes::from(vec![0; server.config.backlog_bytes_max() + 1]);
     for message in [Message::Propose { zxid: zxid(1), payload }, Message::Commit { zxid: zxid(1) }]
     {
-        let (link, outputs) = (following.link, &mut Vec::new());
+        let link = following.link;
+        let outputs = &mut Vec::new();
         assert_eq!(following.on_message(&mut server, Millis(0), link, message, outputs), None);
     }
     assert!(server.is_disk_behind());

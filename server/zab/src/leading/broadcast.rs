@@ -14,15 +14,19 @@ impl Leading {
         while server.log.committed() < server.log.last() {
             let acked = self.learners.quorum_acked(server, server.log.durable());
             let change = server.configurations.next.as_ref().map(|next| next.version);
-            let (mut end, mut activated) = (server.log.committed(), None);
-            for entry in server.log.entries_after(end).take_while(|e| e.zxid <= acked) {
+            // A reconfiguration has commit packets of its own, so `end` stops before it.
+            let mut end = server.log.committed();
+            let mut activated = None;
+            for entry in server.log.entries_after(end).take_while(|entry| entry.zxid <= acked) {
                 assert!(
                     entry.zxid.follows(end),
                     "commit of {} leaves a gap after {end}",
                     entry.zxid
                 );
                 if change == Some(entry.zxid) {
-                    activated = (!self.must_delay_activation(server, entry)).then_some(entry);
+                    if !self.must_delay_activation(server, entry) {
+                        activated = Some(entry);
+                    }
                     break;
                 }
                 end = entry.zxid;

@@ -12,7 +12,6 @@ use super::{Leading, Stage};
 use crate::capabilities::Capabilities;
 use crate::ensemble::Membership;
 use crate::io::{LinkId, LogReadError, Output, ReadPurpose, SMALL_DIFF_BYTES};
-use crate::learners::counts_toward_quorum;
 use crate::log_view::header_of;
 use crate::message::Message;
 use crate::progress::{self, Progress};
@@ -33,6 +32,8 @@ const NO_HISTORY: Zxid = Zxid(-1);
 /// The state to which learners are synchronized.
 struct Target {
     epoch: Epoch,
+    /// The end of the history that a learner adopts. It is the end of the whole log until the epoch
+    /// is established.
     committed: Zxid,
     /// The text of the configuration that is current as of `committed`.
     config: Bytes,
@@ -43,10 +44,9 @@ struct Target {
 
 impl Leading {
     fn target(&self, server: &Server) -> Target {
-        let (committed, epoch_start) = match self.stage {
-            Stage::Broadcast => (server.log.committed(), self.epoch.start()),
-            _ => (server.log.last(), Zxid::ZERO),
-        };
+        let is_established = self.stage == Stage::Broadcast;
+        let committed = if is_established { server.log.committed() } else { server.log.last() };
+        let epoch_start = if is_established { self.epoch.start() } else { Zxid::ZERO };
         let config = match &self.first_configuration {
             Some(first) => first.text.clone(),
             None => server.configurations.as_of(committed).text.clone(),
@@ -81,39 +81,36 @@ impl Leading {
                     is_buffered && is_large_diff(server, after, target.committed)
                 }
             };
-            match plan {
+            if needs_lookup {
                 // Wait for a free lookup slot. Even a learner that disconnects at once costs a disk
                 // read.
-                _ if needs_lookup && self.log_lookups.len() >= LOG_LOOKUPS_MAX => {}
-                _ if needs_lookup => {
+                if self.log_lookups.len() < LOG_LOOKUPS_MAX {
                     self.log_lookups.insert(progress.link);
-                    let purpose = ReadPurpose::StartDiff { is_buffered };
-                    let compared =
-                        (compares_history(progress) && last.counter() > 1).then_some(last);
-                    let after = compared.map_or(last, |it| Zxid(it.0 - 1));
-                    outputs.push(Output::ReadLog { link: progress.link, after, purpose });
-                    progress.enter(progress::Stage::AwaitingLookup { committed, compared }, now);
+                    start_lookup(progress, last, committed, now, outputs);
                 }
-                SyncPlan::Snap if withholds_snapshots => {}
+                continue;
+            }
+            if plan == SyncPlan::Snap {
                 // Wait until the local disk has caught up with the commits. A snapshot taken now
                 // would remove transactions from the learner's disk that a commit may rely on, and
                 // resend them only afterwards.
-                SyncPlan::Snap if server.log.delivered() < committed => {}
+                let awaits_disk = server.log.delivered() < committed;
                 // A snapshot holds only the latest configuration. While that one may still fail,
                 // the learner must already know the previous one.
-                SyncPlan::Snap if may_fail && progress.config_version < current_version => {}
-                plan => {
-                    send_common(server, progress, last.min(target.committed), outputs);
-                    begin(server, &target, progress, plan, now, outputs);
+                let lacks_configuration = may_fail && progress.config_version < current_version;
+                if withholds_snapshots || awaits_disk || lacks_configuration {
+                    continue;
                 }
             }
+            send_common(server, progress, last.min(target.committed), outputs);
+            begin(server, &target, progress, plan, now, outputs);
         }
         debug_assert!(self.log_lookups.len() <= LOG_LOOKUPS_MAX, "the log lookups are bounded");
     }
 
     /// Whether this server has no quorum unless it sends another snapshot.
     fn needs_snapshot_to_lead(&self, server: &Server, target: &Target) -> bool {
-        let needs_none = |progress: &&Progress| match progress.stage {
+        let needs_none = |progress: &Progress| match progress.stage {
             progress::Stage::Informed | progress::Stage::Promising => false,
             progress::Stage::Promised { last, .. } => {
                 let plan =
@@ -122,9 +119,7 @@ impl Leading {
             }
             _ => true,
         };
-        let voters = self.learners.iter().filter(|it| counts_toward_quorum(server, it));
-        let ids: Vec<_> = voters.filter(needs_none).map(|it| it.id).chain([server.id()]).collect();
-        !server.configurations.is_quorum(&ids)
+        !self.is_quorum_with(server, needs_none)
     }
 
     /// Restarts a learner's timeout after it has received part of a snapshot. A leader that needs
@@ -167,39 +162,91 @@ impl Leading {
     ) {
         let target = self.target(server);
         let was_lookup = self.log_lookups.remove(&link);
-        match self.learners.at_link(link).map(|it| (it.stage, it, entries)) {
-            Some((progress::Stage::AwaitingLookup { compared, .. }, progress, Ok(mut entries)))
-                if compared.is_none() || compared == entries.first().map(|(zxid, _)| *zxid) =>
-            {
-                if let Some(zxid) = compared {
-                    let header = header_of(&entries.remove(0).1);
-                    send(link, Message::Common { zxid, header }, outputs);
-                }
-                send(link, Message::Diff { to: target.committed }, outputs);
-                send_entries(&target, progress, compared, entries, now, outputs);
+        if let Some(progress) = self.learners.at_link(link) {
+            match progress.stage {
+                progress::Stage::AwaitingLookup { committed, compared } => match entries {
+                    Ok(entries) if starts_with(&entries, compared) => {
+                        begin_diff_from_disk(&target, progress, compared, entries, now, outputs);
+                    }
+                    Ok(_) => {
+                        let preceding = compared.map(|zxid| Zxid(zxid.0 - 1));
+                        fall_back_to_snapshot(progress, committed, preceding, now, outputs);
+                    }
+                    Err(error) => {
+                        fall_back_to_snapshot(progress, committed, error.preceding, now, outputs);
+                    }
+                },
+                progress::Stage::CatchingUp { .. } => match entries {
+                    Ok(entries) => send_entries(&target, progress, None, entries, now, outputs),
+                    Err(error) => {
+                        // The learner will reconnect and report its new position.
+                        let id = progress.id;
+                        self.learners.drop_learner(id, &error.to_string(), outputs);
+                    }
+                },
+                _ => {}
             }
-            Some((progress::Stage::AwaitingLookup { committed, compared }, progress, read)) => {
-                let preceding =
-                    read.map_or_else(|it| it.preceding, |_| compared.map(|it| Zxid(it.0 - 1)));
-                if let Some(zxid) = preceding.filter(|_| compares_history(progress)) {
-                    send(link, Message::Common { zxid, header: Bytes::new() }, outputs);
-                }
-                progress.enter(progress::Stage::Promised { last: NO_HISTORY, committed }, now);
-            }
-            Some((progress::Stage::CatchingUp { .. }, progress, Err(error))) => {
-                // The learner will reconnect and report its new position.
-                let id = progress.id;
-                self.learners.drop_learner(id, &error.to_string(), outputs);
-            }
-            Some((progress::Stage::CatchingUp { .. }, progress, Ok(entries))) => {
-                send_entries(&target, progress, None, entries, now, outputs);
-            }
-            _ => {}
         }
         if was_lookup {
             self.synchronize_promised(server, now, outputs);
         }
     }
+}
+
+/// Asks the store for the transactions after `last`, the end of the learner's log. The read starts
+/// with `last` itself if the learner compares that transaction with its own.
+fn start_lookup(
+    progress: &mut Progress,
+    last: Zxid,
+    committed: Zxid,
+    now: Millis,
+    outputs: &mut Vec<Output>,
+) {
+    let purpose = ReadPurpose::StartDiff { is_buffered: is_apache(progress) };
+    let compared = (compares_history(progress) && last.counter() > 1).then_some(last);
+    let after = compared.map_or(last, |zxid| Zxid(zxid.0 - 1));
+    outputs.push(Output::ReadLog { link: progress.link, after, purpose });
+    progress.enter(progress::Stage::AwaitingLookup { committed, compared }, now);
+}
+
+/// Whether a lookup has found the transaction that the learner compares, if there is one.
+fn starts_with(entries: &[(Zxid, Bytes)], compared: Option<Zxid>) -> bool {
+    let first = entries.first().map(|(zxid, _)| *zxid);
+    compared.is_none() || compared == first
+}
+
+/// Sends DIFF, and the entries that a lookup has found as the first chunk.
+fn begin_diff_from_disk(
+    target: &Target,
+    progress: &mut Progress,
+    compared: Option<Zxid>,
+    mut entries: Vec<(Zxid, Bytes)>,
+    now: Millis,
+    outputs: &mut Vec<Output>,
+) {
+    if let Some(zxid) = compared {
+        let (_, payload) = entries.remove(0);
+        send(progress.link, Message::Common { zxid, header: header_of(&payload) }, outputs);
+    }
+    send(progress.link, Message::Diff { to: target.committed }, outputs);
+    send_entries(target, progress, compared, entries, now, outputs);
+}
+
+/// Makes a learner wait for a snapshot after a failed lookup. `preceding` is the leader's newest
+/// transaction before the learner's last one, if the lookup has shown that the leader lacks that.
+fn fall_back_to_snapshot(
+    progress: &mut Progress,
+    committed: Zxid,
+    preceding: Option<Zxid>,
+    now: Millis,
+    outputs: &mut Vec<Output>,
+) {
+    if compares_history(progress)
+        && let Some(zxid) = preceding
+    {
+        send(progress.link, Message::Common { zxid, header: Bytes::new() }, outputs);
+    }
+    progress.enter(progress::Stage::Promised { last: NO_HISTORY, committed }, now);
 }
 
 /// Whether `last` is older than the in-memory window, so that only the log on disk may contain it.
@@ -210,7 +257,11 @@ fn is_before_window(server: &Server, last: Zxid) -> bool {
 /// Whether the entries of the window between `after` and `to` exceed [`SMALL_DIFF_BYTES`].
 fn is_large_diff(server: &Server, after: Zxid, to: Zxid) -> bool {
     let mut entries = server.log.entries_after(after).take_while(|entry| entry.zxid <= to);
-    entries.try_fold(SMALL_DIFF_BYTES, |left, it| left.checked_sub(it.payload.len())).is_none()
+    let mut bytes = 0;
+    entries.any(|entry| {
+        bytes += entry.payload.len();
+        bytes > SMALL_DIFF_BYTES
+    })
 }
 
 /// An early zab-server has no capabilities either, and follows Apache ZooKeeper's plans.
@@ -303,12 +354,14 @@ fn send_more(
         return outputs.push(Output::ReadLog { link, after: sent, purpose: ReadPurpose::Continue });
     }
     let bytes_max = server.config.history_bytes_max / CHUNKS_PER_WINDOW;
-    let (mut bytes, mut end) = (0, sent);
-    for entry in server.log.entries_after(sent).take_while(|e| e.zxid <= target.committed) {
+    let mut bytes = 0;
+    let mut end = sent;
+    for entry in server.log.entries_after(sent).take_while(|entry| entry.zxid <= target.committed) {
         if bytes > bytes_max {
             return await_flush(progress, end, now, outputs);
         }
-        (bytes, end) = (bytes + entry.payload.len(), entry.zxid);
+        bytes += entry.payload.len();
+        end = entry.zxid;
         send_committed(link, entry.zxid, entry.payload.clone(), outputs);
     }
     // A damaged log may end at a negative zxid, which is below every committed zxid.
@@ -361,12 +414,8 @@ fn send_entries(
         send_committed(progress.link, zxid, payload, outputs);
         sent = Some(zxid);
     }
-    await_flush(
-        progress,
-        sent.expect("the first entry that is read for a learner is committed"),
-        now,
-        outputs,
-    );
+    let sent = sent.expect("the first entry that is read for a learner is committed");
+    await_flush(progress, sent, now, outputs);
 }
 
 fn send_committed(link: LinkId, zxid: Zxid, payload: Bytes, outputs: &mut Vec<Output>) {

@@ -67,15 +67,16 @@ impl Leading {
         }
     }
 
-    /// Whether this server and the learners that have responded are a quorum.
+    /// Whether this server and the learners that meet `condition` are a quorum.
     pub(crate) fn is_quorum_with(
         &self,
         server: &Server,
-        has_responded: impl Fn(&Progress) -> bool,
+        condition: impl Fn(&Progress) -> bool,
     ) -> bool {
-        let responded =
-            self.learners.iter().filter(|it| has_responded(it) && counts_toward_quorum(server, it));
-        let ids: Vec<_> = responded.map(|progress| progress.id).chain([server.id()]).collect();
+        let counts =
+            |progress: &&Progress| condition(progress) && counts_toward_quorum(server, progress);
+        let voters = self.learners.iter().filter(counts);
+        let ids: Vec<_> = voters.map(|progress| progress.id).chain([server.id()]).collect();
         server.configurations.is_quorum(&ids)
     }
 

@@ -7,7 +7,6 @@
 use super::{Leading, Stage};
 use crate::ensemble::ServerId;
 use crate::io::{FailoverEvent, LinkId, Output};
-use crate::learners::counts_toward_quorum;
 use crate::message::{Message, Notification, ServerState};
 use crate::server::{Server, Transition, send};
 use crate::zxid::Millis;
@@ -55,18 +54,21 @@ impl Leading {
             if progress.silent_intervals >= MISSING_AFTER_INTERVALS {
                 send(progress.link, Message::Heartbeat { sent_at: None }, outputs);
             }
-            let (timeout, silent) = (&server.failover.timeout, progress.silent_intervals);
+            let timeout = &server.failover.timeout;
+            let silent = progress.silent_intervals;
             let has_just_timed_out =
                 timeout.is_exceeded_by(silent) && !timeout.is_exceeded_by(silent - 1);
             if has_just_timed_out && server.configurations.is_voter(progress.id) {
-                let (follower, silent_ms) = (progress.id, timeout.intervals_ms(silent));
-                server
-                    .failover
-                    .report(FailoverEvent::FollowerSuspected { follower, silent_ms }, outputs);
+                let silent_ms = timeout.intervals_ms(silent);
+                let event = FailoverEvent::FollowerSuspected { follower: progress.id, silent_ms };
+                server.failover.report(event, outputs);
             }
         }
+        let by = self.later_leader?;
         // Any peer can claim to lead, so a leader that still hears a quorum stays.
-        let by = self.later_leader.filter(|_| !self.hears_quorum(server))?;
+        if self.hears_quorum(server) {
+            return None;
+        }
         server.failover.report(FailoverEvent::Superseded { by }, outputs);
         Some(Transition::Look)
     }
@@ -74,20 +76,22 @@ impl Leading {
     /// Whether a quorum has been heard within the failure timeout. The limit is one interval short
     /// of it, so that it is reached before the followers leave.
     pub(crate) fn hears_quorum(&self, server: &Server) -> bool {
-        let heard = self.learners.iter().filter(|progress| {
-            progress.is_synced()
-                && counts_toward_quorum(server, progress)
-                && !server.failover.timeout.is_exceeded_by(progress.silent_intervals + 1)
-        });
-        let ids: Vec<_> = heard.map(|progress| progress.id).chain([server.id()]).collect();
-        server.configurations.is_quorum(&ids)
+        let timeout = &server.failover.timeout;
+        self.is_quorum_with(server, |progress| {
+            progress.is_synced() && !timeout.is_exceeded_by(progress.silent_intervals + 1)
+        })
     }
 
     /// Returns the learners that have not timed out, if a quorum is among them.
     pub(crate) fn live_learners(&self, server: &Server) -> Option<Vec<ServerId>> {
+        if self.stage != Stage::Broadcast || !self.hears_quorum(server) {
+            return None;
+        }
         let timeout = &server.failover.timeout;
-        let live = self.learners.iter().filter(|it| !timeout.is_exceeded_by(it.silent_intervals));
-        (self.stage == Stage::Broadcast && self.hears_quorum(server))
-            .then(|| live.map(|progress| progress.id).collect())
+        let live = self
+            .learners
+            .iter()
+            .filter(|progress| !timeout.is_exceeded_by(progress.silent_intervals));
+        Some(live.map(|progress| progress.id).collect())
     }
 }

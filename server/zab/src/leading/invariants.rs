@@ -9,14 +9,14 @@ use crate::server::Server;
 impl Stage {
     /// Whether a leader may go from `before` directly to this stage.
     pub(super) fn follows(self, before: Self) -> bool {
-        matches!(
-            (before, self),
-            (Self::Gathering, Self::Promising { .. })
-                | (Self::Promising { .. }, Self::AwaitingPromises)
-                | (Self::AwaitingPromises, Self::Settling { .. })
-                | (Self::Settling { .. }, Self::Synchronizing { .. })
-                | (Self::Synchronizing { .. }, Self::Broadcast)
-        )
+        match before {
+            Self::Gathering => matches!(self, Self::Promising { .. }),
+            Self::Promising { .. } => self == Self::AwaitingPromises,
+            Self::AwaitingPromises => matches!(self, Self::Settling { .. }),
+            Self::Settling { .. } => matches!(self, Self::Synchronizing { .. }),
+            Self::Synchronizing { .. } => self == Self::Broadcast,
+            Self::Broadcast => false,
+        }
     }
 
     /// Whether the initial history is durable and applied, so that learners may be sent it.
@@ -86,7 +86,8 @@ impl Leading {
     }
 
     fn assert_learner(&self, server: &Server, progress: &Progress) {
-        let (log, stage) = (&server.log, self.stage);
+        let log = &server.log;
+        let stage = self.stage;
         // The committed zxid is the higher one only if a damaged log ends at a negative zxid.
         debug_assert!(
             progress.acked <= log.last().max(log.committed()),

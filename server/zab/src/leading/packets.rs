@@ -162,13 +162,14 @@ impl Leading {
         if let Some(current) = current {
             let theirs = StateSummary { current, last };
             #[cfg(test)]
-            let theirs = match crate::checker::Bug::AcceptsLearnerAhead.is_injected() {
-                true => self.summary,
-                false => theirs,
+            let theirs = if crate::checker::Bug::AcceptsLearnerAhead.is_injected() {
+                self.summary
+            } else {
+                theirs
             };
-            if current > self.epoch
-                || (self.stage == Stage::AwaitingPromises && theirs.is_ahead_of(self.summary))
-            {
+            let has_better_history =
+                self.stage == Stage::AwaitingPromises && theirs.is_ahead_of(self.summary);
+            if current > self.epoch || has_better_history {
                 let StateSummary { current: own_current, last: own_last } = self.summary;
                 return Err(LearnerViolation::Ahead { id, current, last, own_current, own_last });
             }

@@ -93,7 +93,9 @@ impl Leading {
             }
         }
         let last = server.log.last();
-        if done && last.epoch() == self.epoch && last.counter() >= server.config.epoch_length_max {
+        let is_exhausted =
+            last.epoch() == self.epoch && last.counter() >= server.config.epoch_length_max;
+        if done && is_exhausted {
             return Some(self.transfer_leadership(server).unwrap_or(Transition::Look));
         }
         None

@@ -26,7 +26,8 @@ impl QuorumPeer {
     pub(crate) fn reset_election(&mut self, now: Millis) {
         if let Role::Looking(looking) = &mut self.role {
             self.server.reset_election();
-            (*looking, _) = Looking::start(&mut self.server, None, now, &mut Vec::new());
+            let (restarted, _) = Looking::start(&mut self.server, None, now, &mut Vec::new());
+            *looking = restarted;
         }
     }
 }

@@ -21,6 +21,7 @@ impl QuorumPeer {
         outputs: &mut Vec<Output>,
     ) {
         while let Some(next) = transition {
+            // `Standalone` is a placeholder until the arm below sets the new role.
             let role = std::mem::replace(&mut self.role, Role::Standalone);
             transition = match next {
                 Transition::Look => self.start_election(role, None, now, outputs),
@@ -56,11 +57,16 @@ impl QuorumPeer {
         match role {
             Role::Leading(mut leading) => {
                 leading.leave("this server is no longer the leader", outputs);
-                match (target.is_some(), leading.is_hand_off_requested()) {
-                    (true, true) => self.server.await_successor(now, TransferTrigger::HandOffInput),
-                    (true, false) => self.server.await_successor(now, TransferTrigger::Internal),
-                    (false, true) => outputs.push(Output::HandedOff),
-                    (false, false) => {}
+                let is_requested = leading.is_hand_off_requested();
+                if target.is_some() {
+                    let trigger = if is_requested {
+                        TransferTrigger::HandOffInput
+                    } else {
+                        TransferTrigger::Internal
+                    };
+                    self.server.await_successor(now, trigger);
+                } else if is_requested {
+                    outputs.push(Output::HandedOff);
                 }
             }
             Role::Looking(looking) => {

@@ -19,10 +19,10 @@ impl QuorumPeer {
     /// Pauses or resumes this leader, also before it is established. A paused leader accepts no
     /// proposal, and sends a snapshot only if it has no quorum otherwise.
     pub fn set_paused(&mut self, now: Millis, is_paused: bool, outputs: &mut Vec<Output>) {
-        if let Role::Leading(leading) = &mut self.role
-            && std::mem::replace(&mut leading.is_paused, is_paused)
-            && !is_paused
-        {
+        let Role::Leading(leading) = &mut self.role else { return };
+        let resumes = leading.is_paused && !is_paused;
+        leading.is_paused = is_paused;
+        if resumes {
             let transition = self.advance(now, outputs);
             self.apply_transitions(transition, now, outputs);
         }

@@ -62,8 +62,11 @@ impl Server {
         self.peer_configurations.insert(from, notification.configuration.clone());
         self.peer_configurations.retain(|id, _| self.configurations.is_member(*id));
         let newer = self.configurations.newer(self.config.codec, &notification.configuration);
-        let newer = newer.filter(|it| is_same || !self.is_foreign(from, it));
-        let is_adopted = newer.is_some_and(|newer| self.configure(|it| it.adopt(newer), outputs));
+        let Some(newer) = newer else { return false };
+        if !is_same && self.is_foreign(from, &newer) {
+            return false;
+        }
+        let is_adopted = self.configure(|configurations| configurations.adopt(newer), outputs);
         if is_adopted {
             // A forced recovery makes a refused leader acceptable.
             self.rejoin = RejoinBackoff::default();

@@ -1,6 +1,6 @@
 //! Finds the end of the history that an administrator would miss. Sessions are not part of it.
 
-use super::Server;
+use super::{Server, UnchangedRange};
 use crate::vote::StateSummary;
 use crate::zxid::{Epoch, Zxid};
 
@@ -13,7 +13,10 @@ impl Server {
     /// whole history is *disposable*, which means that it has only sessions.
     pub(crate) fn last_change(&self) -> Zxid {
         let last = self.log.last();
-        self.unchanged.filter(|(_, up_to)| *up_to == last).map_or(last, |(after, _)| after)
+        match self.unchanged {
+            Some(range) if range.up_to == last => range.after,
+            _ => last,
+        }
     }
 
     /// See [`QuorumPeer::find_last_change`](crate::QuorumPeer::find_last_change).
@@ -28,7 +31,7 @@ impl Server {
         if let Some(entry) = entries.rfind(|it| is_change(&it.payload)) {
             after = entry.zxid;
         }
-        self.unchanged = Some((after, log.last()));
+        self.unchanged = Some(UnchangedRange { after, up_to: log.last() });
     }
 
     /// Returns the history that this server reports in votes and promises. The sessions of a

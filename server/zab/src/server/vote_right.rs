@@ -24,7 +24,10 @@ impl Server {
 
     /// Returns the history that this server's candidate must have, once the comparison is complete.
     fn required_history(&self) -> Option<StateSummary> {
-        self.compares_histories().then(|| self.comparison.best(self.id(), &self.configurations))?
+        if !self.compares_histories() {
+            return None;
+        }
+        self.comparison.best(self.id(), &self.configurations)
     }
 
     /// Whether this server's database allows a vote for some candidate.
@@ -56,14 +59,17 @@ impl Server {
             summary: Some(self.reported_summary()),
             wants_response: asks && compares,
         };
-        (compares || self.trusted && self.comparison.was_asked).then_some(report)
+        let owes_report = self.trusted && self.comparison.was_asked;
+        (compares || owes_report).then_some(report)
     }
 
     /// Records the report of a looking voter. Returns whether the required history has changed.
     pub(crate) fn on_history_report(&mut self, from: ServerId, report: HistoryReport) -> bool {
         let before = self.required_history();
         self.comparison.was_asked |= report.wants_response;
-        if let Some(summary) = report.summary.filter(|_| self.compares_histories()) {
+        if let Some(summary) = report.summary
+            && self.compares_histories()
+        {
             self.comparison.reported.insert(from, summary);
         }
         self.required_history() != before
@@ -72,6 +78,7 @@ impl Server {
     /// Whether a looking voter that sent `report` needs a response, or must be asked.
     pub(crate) fn should_send_history(&self, to: ServerId, report: Option<HistoryReport>) -> bool {
         let is_asked = report.is_some_and(|it| it.wants_response);
-        self.lacks_history_of(to) || is_asked && self.history_report(false).is_some()
+        let can_respond = is_asked && self.history_report(false).is_some();
+        self.lacks_history_of(to) || can_respond
     }
 }
