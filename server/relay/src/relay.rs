@@ -1,5 +1,6 @@
 //! The state machine of one client connection.
 
+mod invariants;
 mod silence;
 
 use std::collections::VecDeque;
@@ -207,7 +208,7 @@ impl Relay {
         }
         self.server_active_ms = now_ms;
         match is_word(&self.session.opening) {
-            true => self.state = State::Word(BytesMut::from(&self.session.opening[..])),
+            true => self.enter(State::Word(BytesMut::from(&self.session.opening[..]))),
             false => self.state.set_attempt(Attempt::Asking {
                 until_ms: now_ms + self.search.handshake_ms,
                 handshake: Box::new(Handshake::new(&self.session, login, random)),
@@ -219,7 +220,7 @@ impl Relay {
     pub fn on_server_input(&mut self, now_ms: u64, bytes: &[u8]) {
         self.server_active_ms = now_ms;
         if let State::Overdue { .. } = self.state {
-            self.state = State::Relaying(Support::Moves);
+            self.enter(State::Relaying(Support::Moves));
         }
         if self.state.is_relaying() || self.state.handshake().is_some() {
             self.from_server.extend_from_slice(bytes);
@@ -227,6 +228,7 @@ impl Relay {
                 self.on_failure(now_ms, failure, AVOID_CLOSED_MS);
             }
             release_if_empty(&mut self.from_server);
+            self.assert_invariants();
         } else if let State::Word(_) = self.state {
             self.expects_close = true;
             self.to_client.extend_from_slice(bytes);
@@ -322,19 +324,26 @@ impl Relay {
         let Some(session) = session else { return Ok(()) };
         let pipelined = input.split();
         self.session = session;
-        self.state = State::Searching(self.start_search(now_ms));
+        let attempt = self.start_search(now_ms);
+        self.enter(State::Searching(attempt));
         self.receive_requests(now_ms, &pipelined)
     }
 
     fn start_search(&mut self, now_ms: u64) -> Attempt {
         assert_eq!(self.passing_bytes, 0, "a request whose response has begun is not repeated");
+        assert!(
+            self.is_repeating || self.requests.is_empty() || !self.session.is_recovering(),
+            "requests that are repeated without a GoAway are marked as repeated"
+        );
         self.search = Search::new(now_ms, &self.session, self.settings.connect_timeout_ms);
         self.dial(now_ms, true)
     }
 
     fn dial(&mut self, now_ms: u64, is_first: bool) -> Attempt {
+        assert!(self.from_server.is_empty(), "no bytes of one server are kept for the next");
+        self.assert_invariants_without_server();
         self.session.start_attempt();
-        self.actions.push_back(Action::Dial { is_first });
+        self.act(Action::Dial { is_first });
         Attempt::Dialing { until_ms: now_ms + self.search.dial_ms }
     }
 
@@ -381,14 +390,15 @@ impl Relay {
         };
         if session.is_moving() {
             let took_ms = now_ms - self.search.started_ms;
-            self.actions
-                .push_back(Action::Moved { took_ms, is_after_crash: session.is_recovering() });
+            let is_after_crash = session.is_recovering();
             session.end_move();
+            self.act(Action::Moved { took_ms, is_after_crash });
         }
         assert!(self.requests.is_unsent(), "a new server gets every unanswered request whole");
         // A report during the handshake does not cover the watches that were still arriving.
-        session.reports.progress = None;
-        (self.state, self.client_active_ms) = (State::Relaying(support), now_ms);
+        self.session.reports.progress = None;
+        self.client_active_ms = now_ms;
+        self.enter(State::Relaying(support));
         Ok(())
     }
 
@@ -400,6 +410,7 @@ impl Relay {
             self.from_server.advance(bytes);
             self.passing_bytes -= bytes;
             let Some(reply) = self.session.xids.reply(&self.from_server)? else { return Ok(()) };
+            assert_eq!(self.passing_bytes, 0, "a frame starts only after the previous one");
             if !reply.is_move() {
                 self.session.reports.progress = None;
             }
@@ -458,9 +469,11 @@ impl Relay {
 
     /// Starts a move after a server's connection has ended without a `GoAway`.
     fn recover(&mut self, now_ms: u64, progress: Progress) -> Result<(), Close> {
+        assert!(!self.is_repeating, "a repeated request does not move again after a crash");
         self.is_repeating = !self.requests.is_empty();
         let reports = std::mem::take(&mut self.session.reports);
         self.session.recover(&reports, progress)?;
+        assert!(self.session.is_recovering(), "a move after a crash has a strict condition");
         self.leave_server(now_ms)
     }
 
@@ -471,7 +484,8 @@ impl Relay {
         }
         self.requests.rewind()?;
         self.hang_up(AVOID_CLOSED_MS);
-        self.state = State::Searching(self.start_search(now_ms));
+        let attempt = self.start_search(now_ms);
+        self.enter(State::Searching(attempt));
         Ok(())
     }
 
@@ -499,7 +513,18 @@ impl Relay {
 
     fn hang_up(&mut self, avoid_ms: u64) {
         self.from_server = BytesMut::new();
-        self.actions.push_back(Action::HangUp { avoid_ms });
+        self.act(Action::HangUp { avoid_ms });
+    }
+
+    fn enter(&mut self, state: State) {
+        assert!(!matches!(self.state, State::Closed), "a closed relay stays closed");
+        self.state = state;
+        self.assert_invariants();
+    }
+
+    fn act(&mut self, action: Action) {
+        assert!(!matches!(self.state, State::Closed), "no action follows Close");
+        self.actions.push_back(action);
     }
 
     fn close(&mut self, close: Close) {

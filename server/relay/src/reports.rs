@@ -34,6 +34,12 @@ impl Reports {
 
     /// Returns all watches, unless there were too many.
     pub(crate) fn watches(&self) -> Option<impl Iterator<Item = Watch<'_>>> {
+        debug_assert!(
+            self.bytes > moves::WATCH_BYTES_MAX
+                || self.bytes
+                    == self.watches.iter().map(|(_, path)| WATCH_BYTES + path.len()).sum::<usize>(),
+            "no watch is dropped below the limit"
+        );
         let watches = self.watches.iter().map(|(kind, path)| Watch { kind: *kind, path });
         (self.bytes <= moves::WATCH_BYTES_MAX).then_some(watches)
     }

@@ -60,6 +60,7 @@ impl Requests {
             self.parsed += request.frame_bytes;
             self.entries.push_back(Entry { request, is_answered: false });
         }
+        self.assert_positions();
         Ok(())
     }
 
@@ -83,6 +84,7 @@ impl Requests {
             "the server cannot get bytes that were not offered"
         );
         self.written += bytes;
+        self.assert_positions();
     }
 
     /// Whether the current server has got no byte of a request.
@@ -126,8 +128,10 @@ impl Requests {
             self.parsed -= request.frame_bytes;
             self.written -= request.frame_bytes;
         }
+        self.assert_positions();
         // An idle connection keeps no memory from a burst.
         if self.buffer.is_empty() {
+            assert!(self.entries.is_empty(), "a request is kept until it has a response");
             *self = Self::default();
         }
     }
@@ -137,7 +141,24 @@ impl Requests {
         if self.entries.iter().any(|entry| entry.is_answered) {
             return Err(Reason::ServerLost.because("the server skipped a request before it left"));
         }
+        debug_assert_eq!(
+            self.entries.iter().map(|entry| entry.request.frame_bytes).sum::<usize>(),
+            self.parsed,
+            "the bytes for the next server are those of the unanswered requests"
+        );
         Ok(std::mem::take(&mut self.written))
+    }
+
+    fn assert_positions(&self) {
+        assert!(
+            self.written <= self.parsed && self.written <= self.buffer.len(),
+            "a server gets only bytes of requests whose headers were checked"
+        );
+        assert_eq!(self.entries.is_empty(), self.parsed == 0, "each checked request has an entry");
+        assert!(
+            self.entries.front().is_none_or(|oldest| !oldest.is_answered),
+            "an answered request is kept only behind an unanswered one"
+        );
     }
 }
 

@@ -85,6 +85,7 @@ impl Session {
 
     /// Records the connect response that the client gets.
     pub(crate) fn on_granted(&mut self, response: &ConnectResponse<'_>) {
+        assert!(!self.is_granted, "a client gets one connect response");
         (self.id, self.is_granted) = (response.session_id, true);
         self.password = response.password.unwrap_or_default().to_vec();
     }
@@ -142,6 +143,12 @@ impl Session {
         !self.handover.is_empty()
     }
 
+    /// Whether a move has started, so that connect requests resume the session where it was left.
+    /// [`Self::is_moving`] is true earlier, from the first of the server's last messages.
+    pub(crate) fn has_started_move(&self) -> bool {
+        self.trailer.is_some()
+    }
+
     /// Whether the session is moving without a `GoAway`.
     pub(crate) fn is_recovering(&self) -> bool {
         self.trailer.is_some_and(|it| it.condition.is_strict)
@@ -168,6 +175,8 @@ impl Session {
         go_away: GoAway,
         condition: Condition,
     ) -> Result<(), Close> {
+        assert!(self.is_granted, "only a session that the client has got is moved");
+        assert!(!self.has_started_move(), "a session has one move at a time");
         if self.has_unrepeatable_login {
             return Err(Reason::ClientLogin.because(
                 "the proxy cannot repeat a client's SASL exchange; turn off SASL in the client, \

@@ -74,6 +74,17 @@ impl State {
 
     /// Starts or continues a search. A silent server stays.
     pub(crate) fn set_attempt(&mut self, next: Attempt) {
+        assert!(
+            matches!(
+                self,
+                Self::Searching(_) | Self::Silent(..) | Self::Preparing(_) | Self::Word(_)
+            ),
+            "a server that may have requests is left only by a move"
+        );
+        assert!(
+            self.handshake().is_none_or(|handshake| !handshake.has_sent_events),
+            "a server that has sent an event during its handshake is not replaced"
+        );
         match self {
             Self::Silent(attempt, _) => *attempt = next,
             _ => *self = Self::Searching(next),

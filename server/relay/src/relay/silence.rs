@@ -67,6 +67,7 @@ impl Relay {
     }
 
     pub(super) fn set_server_aside(&mut self, now_ms: u64) {
+        assert!(!self.is_repeating, "a repeated request does not move again after a silence");
         // There is no second try until the server has said again that it is alive.
         self.session.reports.alive_ms = None;
         let reports = std::mem::take(&mut self.session.reports);
@@ -80,8 +81,9 @@ impl Relay {
         let silent = SilentServer { reports, input, has_answered: false, written_bytes, active_ms };
         self.is_repeating = !self.requests.is_empty();
         // The server may only have paused. A lost one is avoided for longer once a dial fails.
-        self.actions.push_back(Action::SetAside { avoid_ms: AVOID_CLOSED_MS });
-        self.state = State::Silent(self.start_search(now_ms), Box::new(silent));
+        self.act(Action::SetAside { avoid_ms: AVOID_CLOSED_MS });
+        let attempt = self.start_search(now_ms);
+        self.enter(State::Silent(attempt, Box::new(silent)));
         // Without the move, the client would wait until it gives up.
         self.search.deadline_ms = now_ms + self.session_timeout_ms();
     }
@@ -96,7 +98,7 @@ impl Relay {
             let limit_ms = self.settings.silence_ms_max;
             let grace_ms = (limit_ms * 2 / 3).max(now_ms - self.server_active_ms);
             let until_ms = (self.server_active_ms + limit_ms).max(now_ms + grace_ms);
-            self.state = State::Overdue { until_ms };
+            self.enter(State::Overdue { until_ms });
         }
     }
 
@@ -111,7 +113,7 @@ impl Relay {
         self.requests.on_written(silent.written_bytes);
         (self.session.reports, self.from_server) = (silent.reports, silent.input);
         self.is_repeating = false;
-        self.actions.push_back(Action::Return);
+        self.act(Action::Return);
         self.on_server_input(now_ms, &[]);
         self.server_active_ms = silent.active_ms;
     }

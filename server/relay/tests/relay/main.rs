@@ -4,6 +4,7 @@
 
 mod fixture;
 
+mod any_order;
 mod silence;
 
 use jute::data::Stat;
