@@ -336,7 +336,7 @@ stage_examples() { # the examples in documentation comments
   expect_tests test_all_crates --doc
 }
 stage_simulator() { # 1000 simulated ensembles, and the injected bugs
-  SIM_SEEDS=1000 expect_tests cargo test --workspace --test sim -- seeds:: planted:: --include-ignored
+  SIM_SEEDS=1000 expect_tests cargo test --workspace --test sim -- seeds:: injected_bugs:: --include-ignored
 }
 stage_simulator_long() { # 1000 simulated ensembles with new seeds
   SIM_FROM=$(draw_seed simulator_long) SIM_SEEDS=1000 \

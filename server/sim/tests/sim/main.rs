@@ -4,8 +4,8 @@
 
 mod failover;
 
+mod injected_bugs;
 mod new_pods;
 mod one_replica;
-mod planted;
 mod seeds;
 mod wrong_trees;

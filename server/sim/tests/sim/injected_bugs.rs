@@ -1,10 +1,10 @@
 //! Mutation tests of the simulator. Each injected bug must be caught by one of its listed checks,
-//! and must stay hidden without the feature or fault that it needs. `PLANTED=name` tests a single
-//! bug.
+//! and must stay hidden without the feature or fault that it needs. `INJECTED_BUG=name` tests a
+//! single bug. `PLANTED` is an alias of that variable.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use sim::{BugSpec, Feature, INJECTED_BUGS, KnownSeeds, Needs, Options};
+use sim::{BugSpec, Feature, INJECTED_BUGS, InjectedBug, KnownSeeds, Needs, Options};
 
 /// The maximum number of seeds that are run without the needed feature or fault. It is small,
 /// because a run that finds nothing takes longest.
@@ -25,11 +25,20 @@ fn not_caught_without(spec: &BugSpec, without: Options, found_at: u64) -> Result
     Ok(())
 }
 
-fn verify(spec: &BugSpec) -> Result<(), String> {
-    let is_meant = |name: String| name == format!("{:?}", spec.bug);
-    if !std::env::var("PLANTED").map_or(true, is_meant) {
-        return Ok(());
+/// Returns the bug called `name`, or all bugs if there is no name.
+fn select(name: Option<&str>) -> Result<&'static [BugSpec], String> {
+    let Some(name) = name else { return Ok(INJECTED_BUGS) };
+    let names: Vec<_> = INJECTED_BUGS.iter().map(|spec| format!("{:?}", spec.bug)).collect();
+    match names.iter().position(|known| known == name) {
+        Some(index) => Ok(&INJECTED_BUGS[index..=index]),
+        None => Err(format!(
+            "no injected bug is named {name:?}; set INJECTED_BUG to one of: {}",
+            names.join(", ")
+        )),
     }
+}
+
+fn verify(spec: &BugSpec) -> Result<(), String> {
     let (found_at, tries) = KnownSeeds::read().search(spec)?;
     if tries > 1 {
         println!(
@@ -48,10 +57,13 @@ fn verify(spec: &BugSpec) -> Result<(), String> {
 #[test]
 #[ignore = "takes minutes; the stage simulator runs it"]
 fn injected_bugs_are_caught_by_their_listed_checks() {
+    let name = std::env::var_os("INJECTED_BUG").or_else(|| std::env::var_os("PLANTED"));
+    let name = name.as_ref().map(|name| name.to_string_lossy());
+    let bugs = select(name.as_deref()).unwrap_or_else(|message| panic!("{message}"));
     let next = AtomicUsize::new(0);
     let work = || {
         let mut failures = Vec::new();
-        while let Some(spec) = INJECTED_BUGS.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(spec) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
             failures.extend(verify(spec).err());
         }
         failures
@@ -66,9 +78,26 @@ fn injected_bugs_are_caught_by_their_listed_checks() {
         failures.is_empty(),
         "{} of {} bugs failed:\n{}",
         failures.len(),
-        INJECTED_BUGS.len(),
+        bugs.len(),
         failures.join("\n")
     );
+}
+
+#[test]
+fn name_selects_one_bug_and_no_name_selects_all() {
+    let selected = select(Some("TruncSkipped")).unwrap();
+    assert_eq!(selected.len(), 1);
+    assert_eq!(selected[0].bug, InjectedBug::TruncSkipped);
+    assert_eq!(select(None).unwrap().len(), INJECTED_BUGS.len());
+}
+
+#[test]
+fn misspelled_name_fails_and_lists_the_valid_names() {
+    let message = select(Some("TruncSkiped")).unwrap_err();
+    assert!(message.starts_with("no injected bug is named \"TruncSkiped\""), "{message}");
+    for spec in INJECTED_BUGS {
+        assert!(message.contains(&format!("{:?}", spec.bug)), "{message}");
+    }
 }
 
 #[test]
