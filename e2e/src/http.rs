@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use testkit::raw_client::exchange;
+use testkit::raw_client::http_within;
+
+pub use self::get as get_unchunked;
 
 /// The connect timeout and the read timeout.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -14,22 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// # Errors
 /// Fails if connecting or reading takes more than two seconds, or if the response is malformed.
 pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
-    request(address, path, "HTTP/1.1")
-}
-
-/// Like [`get`], for a server that sends large bodies in chunks. HTTP/1.0 has no chunks.
-///
-/// # Errors
-/// As [`get`].
-pub fn get_unchunked(address: SocketAddr, path: &str) -> Result<(u16, String)> {
-    request(address, path, "HTTP/1.0")
-}
-
-fn request(address: SocketAddr, path: &str, version: &str) -> Result<(u16, String)> {
-    let request = format!("GET {path} {version}\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    let response = exchange(address, &request, TIMEOUT)?;
-    let (head, body) =
-        response.split_once("\r\n\r\n").context("the HTTP response has no header")?;
+    let host = format!("Host: {address}\r\n");
+    let (head, body) = http_within(TIMEOUT, address, &format!("GET {path}"), &host, &[])?;
     let status = head.split(' ').nth(1).context("the HTTP response has no status code")?;
-    Ok((status.parse()?, body.to_owned()))
+    Ok((status.parse()?, String::from_utf8(body)?))
 }

@@ -9,6 +9,7 @@ use std::process::ExitStatus;
 
 use anyhow::{Context as _, Result};
 use rustix::process::Signal;
+use testkit::launcher::{Launcher, write_id};
 pub use testkit::process::TIMEOUT;
 use testkit::process::{self, Process, WORD_TIMEOUT};
 use testkit::raw_client::exchange;
@@ -155,9 +156,7 @@ pub struct Setup<'a> {
 #[derive(Debug)]
 pub struct Server {
     process: Process,
-    directory: PathBuf,
-    client_port: u16,
-    http_port: u16,
+    launcher: Launcher,
     admin_port: Option<u16>,
     /// It comes after `process`, which must end before its directory is removed.
     _scratch: Option<Scratch>,
@@ -175,20 +174,14 @@ impl Server {
         let data = directory.join("data");
         fs::create_dir_all(&data)?;
         if let Some(server_id) = setup.server_id {
-            fs::write(data.join("myid"), server_id.to_string())?;
+            write_id(&data, server_id.into())?;
         }
-        let http_port = free_port();
         let admin_lines = if setup.zoo_cfg.lines().any(|line| line == ADMIN_SERVER.trim_end()) {
             format!("admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n", free_port())
         } else {
             "admin.enableServer=false\n".to_owned()
         };
-        let mut lines = format!(
-            "dataDir={}\nclientPort={client_port}\nclientPortAddress=127.0.0.1\n\
-             {admin_lines}4lw.commands.whitelist=*\n\
-             metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n",
-            data.display()
-        );
+        let mut lines = admin_lines + "4lw.commands.whitelist=*\n";
         if matches!(program, Program::ZabOnLargeHost(_)) {
             lines.push_str(&process::large_host(setup.zoo_cfg));
         }
@@ -204,7 +197,9 @@ impl Server {
                 properties.push_str(line);
             }
         }
-        fs::write(directory.join(CONFIGURATION), lines)?;
+        let launcher =
+            Launcher { directory: directory.clone(), client_port, http_port: free_port() };
+        launcher.write_config(&lines)?;
         fs::write(directory.join(PROPERTIES), properties)?;
         fs::write(directory.join(JVM_FLAGS), flags.join(" "))?;
         Self::restart(program, &directory, client_port, setup.prefix)
@@ -222,8 +217,7 @@ impl Server {
         prefix: &[&str],
     ) -> Result<Self> {
         let directory = directory.canonicalize()?;
-        let configuration = directory.join(CONFIGURATION);
-        let text = fs::read_to_string(&configuration)?;
+        let text = fs::read_to_string(directory.join(CONFIGURATION))?;
         let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
         let http_port = value("metricsProvider.httpPort=");
         let http_port = http_port.context("zoo.cfg has no metricsProvider.httpPort")?.parse()?;
@@ -233,10 +227,10 @@ impl Server {
         arguments.extend(program.command_line(&directory)?);
         let mut command = process::command(&arguments[0]);
         // zab-server would read `ZAB_SERVER` as an unknown setting.
-        command.args(&arguments[1..]).arg(&configuration).env_remove("ZAB_SERVER");
+        command.args(&arguments[1..]).env_remove("ZAB_SERVER");
         command.env_remove("JVMFLAGS").env(JVM_FLAGS, jvm_flags(&directory));
-        let process = Process::start(command, &directory.join("server.log"))?;
-        Ok(Self { process, directory, client_port, http_port, admin_port, _scratch: None })
+        let launcher = Launcher { directory, client_port, http_port };
+        Ok(Self { process: launcher.start(command)?, launcher, admin_port, _scratch: None })
     }
 
     /// Starts a standalone server with its files in `directory`.
@@ -277,18 +271,18 @@ impl Server {
     /// Returns the directory with `zoo.cfg`, `data` and `server.log`.
     #[must_use]
     pub fn directory(&self) -> &Path {
-        &self.directory
+        &self.launcher.directory
     }
 
     /// Records that a reconfiguration moves the server's client port to `port`.
     pub fn move_client_port(&mut self, port: u16) {
-        self.client_port = port;
+        self.launcher.client_port = port;
     }
 
     /// Returns the address of the HTTP endpoints.
     #[must_use]
     pub fn http_address(&self) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, self.http_port))
+        SocketAddr::from((Ipv4Addr::LOCALHOST, self.launcher.http_port))
     }
 
     /// Returns the address of the AdminServer.
@@ -303,13 +297,13 @@ impl Server {
     /// Returns the client address.
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, self.client_port))
+        self.launcher.client_address()
     }
 
     /// Returns the data directory. Transaction logs and snapshots are in its `version-2`.
     #[must_use]
     pub fn data_directory(&self) -> PathBuf {
-        self.directory.join("data")
+        self.launcher.directory.join("data")
     }
 
     /// Returns the process id.

@@ -1,7 +1,7 @@
 //! testkit: test support that several crates share. It has a seeded random generator, transaction
-//! generators, a raw client, the protocol conformance suite, port allocation, a process launcher, a
-//! TCP forwarder, a certificate authority, a disk with fault injection, and servers for S3 and
-//! Azure.
+//! generators, a raw client, the protocol conformance suite, port allocation, launchers of
+//! processes and of servers, a TCP forwarder, a certificate authority, a disk with fault injection,
+//! and servers for S3 and Azure.
 //!
 //! Only tests and the simulator depend on this crate. All randomness comes from a seed, so every
 //! failure is reproducible.
@@ -33,6 +33,8 @@ pub mod wait;
 pub mod raw_client;
 
 pub mod process;
+
+pub mod launcher;
 
 pub mod s3;
 

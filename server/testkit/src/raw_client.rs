@@ -16,6 +16,7 @@ use jute::response::{ConnectResponse, ReplyHeader};
 use jute::{ErrorCode, OpCode, frame};
 
 use crate::frames::push_request;
+use crate::wait::TIMEOUT;
 
 /// The maximum reply size, in bytes. No server sends larger replies.
 pub const REPLY_LIMIT: usize = 64 << 20;
@@ -149,12 +150,35 @@ pub fn exchange(address: SocketAddr, request: &str, timeout: Duration) -> Result
 /// Sends a request such as `GET /status`, and returns the head and the body of the response.
 /// HTTP/1.0 keeps it from being chunked.
 pub fn http(to: SocketAddr, line: &str, headers: &str, body: &[u8]) -> Result<(String, Vec<u8>)> {
-    let (mut socket, mut response) = (open_socket(to, crate::wait::TIMEOUT)?, Vec::new());
+    http_within(TIMEOUT, to, line, headers, body)
+}
+
+/// Like [`http`], with `timeout` for connecting, reading and writing.
+pub fn http_within(
+    timeout: Duration,
+    to: SocketAddr,
+    line: &str,
+    headers: &str,
+    body: &[u8],
+) -> Result<(String, Vec<u8>)> {
+    let mut socket = open_socket(to, timeout)?;
     let head = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
     socket.write_all(&[head.as_bytes(), body].concat())?;
+    let mut response = Vec::new();
     socket.read_to_end(&mut response)?;
     let end = response.windows(4).position(|it| it == b"\r\n\r\n").context("no response")?;
     Ok((String::from_utf8(response[..end].to_vec())?, response.split_off(end + 4)))
+}
+
+/// Like [`http`], but returns the whole response as text.
+pub fn http_text(to: SocketAddr, line: &str, headers: &str, body: &str) -> Result<String> {
+    let (head, body) = http(to, line, headers, body.as_bytes())?;
+    Ok(format!("{head}\r\n\r\n{}", String::from_utf8_lossy(&body)))
+}
+
+/// Sends a GET request for `path`, and returns the whole response as text.
+pub fn http_get(to: SocketAddr, path: &str) -> Result<String> {
+    http_text(to, &format!("GET {path}"), "", "")
 }
 
 impl RawClient {

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testkit::free_port;
 use testkit::process::{self, InTime as _, Process, TIMEOUT};
-use testkit::raw_client::{RawClient, exchange};
+use testkit::raw_client::{RawClient, exchange, http_get};
 use testkit::wait::{block_on, poll_for};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -95,7 +95,7 @@ impl Development {
 }
 
 fn get(http: SocketAddr, path: &str) -> String {
-    exchange(http, &format!("GET {path} HTTP/1.0\r\n\r\n"), TIMEOUT).unwrap()
+    http_get(http, path).unwrap()
 }
 
 #[test]

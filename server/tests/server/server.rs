@@ -1,16 +1,15 @@
 //! Runs a server on free loopback ports, and sends it words and HTTP requests.
 
-use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use testkit::free_port;
+use testkit::launcher::{Launcher, voters, write_id};
 pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
 use testkit::process::{self, Process};
-use testkit::raw_client::open_socket;
+use testkit::raw_client::{http_get, http_text, open_socket};
 
 pub(crate) const SERVER: &str = env!("CARGO_BIN_EXE_zab-server");
 
@@ -35,14 +34,12 @@ impl Server {
 
     /// Starts an ensemble of two servers whose `zoo.cfg` also has `lines`.
     pub(crate) fn start_leader_and_follower(lines: &str) -> [Self; 2] {
-        let port = || free_port(Ipv4Addr::LOCALHOST);
-        let members = [1, 2].map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", port(), port()));
+        let members = voters(2);
         let timers = "tickTime=200\ninitLimit=100\nsyncLimit=100\nmaxSessionTimeout=60000\n";
-        let mut servers = ["1", "2"].map(|id| {
+        let mut servers = [1, 2].map(|id| {
             let directory = tempfile::tempdir().unwrap();
-            fs::create_dir(directory.path().join("data")).unwrap();
-            fs::write(directory.path().join("data/myid"), id).unwrap();
-            Self::spawn(directory, &[&members.concat(), timers, lines].concat(), &[])
+            write_id(&directory.path().join("data"), id).unwrap();
+            Self::spawn(directory, &[&members, timers, lines].concat(), &[])
         });
         servers.iter_mut().for_each(Self::wait_until_serving);
         servers.sort_by_key(|server| server.word("srvr").contains("follower"));
@@ -66,9 +63,10 @@ impl Server {
     }
 
     fn launch(mut command: Command, directory: TempDir, lines: &str) -> Self {
-        let [client_port, http_port] = write_config(directory.path(), lines);
-        command.arg("zoo.cfg").current_dir(directory.path());
-        let process = Process::start(command, &directory.path().join("server.log")).unwrap();
+        let launcher = configure(directory.path(), lines);
+        command.current_dir(directory.path());
+        let process = launcher.start(command).unwrap();
+        let Launcher { client_port, http_port, .. } = launcher;
         Self { client_port, http_port, process, _directory: directory }
     }
 
@@ -76,10 +74,14 @@ impl Server {
         (Ipv4Addr::LOCALHOST, self.client_port).into()
     }
 
+    pub(crate) fn http_address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.http_port).into()
+    }
+
     pub(crate) fn wait_until_serving(&mut self) {
         self.process.wait_until_serving(self.address()).unwrap();
-        let answers =
-            || exchange(self.http_port, b"GET /commands HTTP/1.0\r\n\r\n").contains("ruok");
+        let address = self.http_address();
+        let answers = || http_get(address, "/commands").is_ok_and(|text| text.contains("ruok"));
         self.process.wait_until("the AdminServer answers", WAIT_TIMEOUT, answers).unwrap();
     }
 
@@ -95,23 +97,22 @@ impl Server {
     /// Sends a request such as `GET /status`. Returns the status and the whole response.
     pub(crate) fn http(&self, request: &str, headers: &[&str]) -> (u16, String) {
         let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
-        let request = format!("{request} HTTP/1.0\r\n{headers}Content-Length: 0\r\n\r\n");
-        let response = exchange(self.http_port, request.as_bytes());
+        let response = http_text(self.http_address(), request, &headers, "").unwrap();
         (response[9..12].parse().unwrap(), response)
     }
 }
 
-/// Writes a `zoo.cfg` that ends with `lines`. Returns its client port and its HTTP port.
-pub(crate) fn write_config(directory: &Path, lines: &str) -> [u16; 2] {
-    let [client_port, http_port] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
-    let zoo_cfg = format!(
-        "dataDir=data\npreAllocSize=1024\nclientPortAddress=127.0.0.1\nclientPort={client_port}\n\
-         metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n\
-         admin.serverAddress=127.0.0.1\nadmin.serverPort={http_port}\n\
-         admin.rateLimiterIntervalInMS=0\n{lines}"
+/// Writes a `zoo.cfg` that ends with `lines`. Its `dataDir` is relative to the working directory.
+pub(crate) fn configure(directory: &Path, lines: &str) -> Launcher {
+    let launcher = Launcher::new(directory);
+    let lines = format!(
+        "{}dataDir=data\npreAllocSize=1024\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={}\n\
+         admin.rateLimiterIntervalInMS=0\n{lines}",
+        process::large_host(lines),
+        launcher.http_port
     );
-    fs::write(directory.join("zoo.cfg"), process::large_host(lines) + &zoo_cfg).unwrap();
-    [client_port, http_port]
+    launcher.write_config(&lines).unwrap();
+    launcher
 }
 
 /// Returns a command that runs the server in `directory`, with an empty environment.

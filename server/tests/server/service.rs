@@ -2,7 +2,7 @@
 //! journal, SIGHUP, and clear messages about permissions and `/etc/hosts`.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use testkit::process::{self, InTime as _, Process, TIMEOUT};
 use testkit::raw_client::RawClient;
 
-use crate::server::{SERVER, write_config};
+use crate::server::{SERVER, configure};
 
 const UNIT: &str = include_str!("../../packaging/zab-server.service");
 const NO_HTTP: &str = "metricsProvider.httpPort=0\nadmin.enableServer=false\n";
@@ -30,8 +30,8 @@ struct Service {
 impl Service {
     fn new(lines: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let [port, _] = write_config(home.path(), &format!("{NO_HTTP}{lines}"));
-        Self { home, address: (Ipv4Addr::LOCALHOST, port).into() }
+        let address = configure(home.path(), &format!("{NO_HTTP}{lines}")).client_address();
+        Self { home, address }
     }
 
     fn path(&self, name: &str) -> PathBuf {

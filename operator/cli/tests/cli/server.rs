@@ -1,11 +1,11 @@
 //! A real server in a child process.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
+use testkit::launcher::{Launcher, voter, write_id};
 use testkit::process::{self, Process};
 use testkit::wait::block_on;
 use zab_server::config::Config;
@@ -19,6 +19,7 @@ pub(crate) struct Server {
     /// The plaintext client port, as `host:port`.
     pub(crate) address: String,
     running: Option<Process>,
+    launcher: Launcher,
     directory: TempDir,
 }
 
@@ -37,11 +38,8 @@ impl Server {
 
     /// Like [`Self::start_three`]. `client_part` returns the end of a server's `server.N` line.
     pub(crate) fn start_three_with(settings: &str, client_part: fn(&Self) -> String) -> [Self; 3] {
-        let port = || testkit::free_port(Ipv4Addr::LOCALHOST);
         let mut servers = [1, 2, 3].map(|id| Self::create(settings, Some(id)));
-        let line = |(id, it): (u8, &Self)| {
-            format!("server.{id}=127.0.0.1:{}:{}{}\n", port(), port(), client_part(it))
-        };
+        let line = |(id, server)| format!("{}{}\n", voter(id), client_part(server));
         let members = String::from_iter((1..).zip(&servers).map(line));
         for server in &mut servers {
             let config =
@@ -57,20 +55,18 @@ impl Server {
         self.running.as_ref().map(Process::log).unwrap_or_default()
     }
 
-    fn create(settings: &str, id: Option<u8>) -> Self {
+    fn create(settings: &str, id: Option<u64>) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
-        let [port, http_port] = [(); 2].map(|()| testkit::free_port(Ipv4Addr::LOCALHOST));
-        let server = Self { address: format!("127.0.0.1:{port}"), directory, running: None };
-        let config = format!(
-            "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nforceSync=no\n\
-             metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={http_port}\n\
-             admin.enableServer=false\nmaxSessionTimeout=120000\n{settings}\n",
-            server.data_directory().display()
+        let launcher = Launcher::new(directory.path());
+        let lines = format!(
+            "forceSync=no\nadmin.enableServer=false\nmaxSessionTimeout=120000\n{settings}\n{}",
+            process::large_host(settings)
         );
-        server.write("zoo.cfg", config + &process::large_host(settings));
+        launcher.write_config(&lines).expect("the directory is writable");
+        let address = launcher.client_address().to_string();
+        let server = Self { address, running: None, launcher, directory };
         if let Some(id) = id {
-            std::fs::create_dir(server.data_directory()).expect("the directory is writable");
-            server.write("data/myid", id.to_string());
+            write_id(&server.data_directory(), id).expect("the directory is writable");
             server.write("data/initialize", "");
         }
         server
@@ -86,15 +82,14 @@ impl Server {
         let mut command = process::command(std::env::current_exe().expect("the test has a binary"));
         command.args(["--exact", "server::server_process", "--ignored", "--nocapture"]);
         command.env(CONFIG_VARIABLE, self.directory().join("zoo.cfg"));
-        let log = self.directory().join("server.log");
-        self.running = Some(Process::start(command, &log).expect("the server starts"));
+        // The test binary reads the launcher's last argument as a filter, which matches no test.
+        self.running = Some(self.launcher.start(command).expect("the server starts"));
     }
 
     pub(crate) fn wait_until_serving(&mut self) {
         let process = self.running.as_mut().expect("the server was started");
         // A client that is refused would wait before it tries again.
-        let address = self.address.parse().expect("the address is valid");
-        process.wait_until_serving(address).expect("the server serves");
+        process.wait_until_serving(self.launcher.client_address()).expect("the server serves");
         let config =
             client::Config { connect_timeout_ms: 120_000, ..client::Config::new(&self.address) };
         block_on(async {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::process::Process;
-use testkit::raw_client::exchange;
+use testkit::raw_client::http_text;
 use testkit::wait::poll_for;
 
 use crate::server::Server;
@@ -32,10 +32,8 @@ impl Ui {
     }
 
     fn send(&self, target: &str, headers: &str, body: &str) -> String {
-        let length = body.len();
-        let request =
-            format!("{target} HTTP/1.0\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
-        exchange(self.host.parse().expect("it is an address"), &request, WAIT).expect("it responds")
+        let address = self.host.parse().expect("it is an address");
+        http_text(address, target, headers, body).expect("it responds")
     }
 
     fn call_with(&self, token: &str, call: &Value) -> String {

@@ -6,11 +6,9 @@ use jute::data::permission;
 use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{CheckVersionRequest, CreateRequest, GivenAcl, GivenId, SetDataRequest};
 use jute::{OpCode, OwnedId};
-use replica::{
-    Client, Config, ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Request, SessionId,
-    ShardId,
-};
-use zab::{Membership, ServerId};
+use replica::{Client, Config, ConnectionId, Input, Request, SessionId, ShardId};
+
+use crate::replica_fixture::{Core, standalone_config};
 
 /// The number of requests that are sent at once.
 const REQUEST_COUNT: usize = 200;
@@ -18,18 +16,18 @@ const REQUEST_COUNT: usize = 200;
 /// A standalone server with one session that has 300 identities, and a znode `/long` whose ACL has
 /// 1,000 entries.
 struct Leader {
-    replica: Replica,
+    core: Core,
     identities: Vec<OwnedId>,
 }
 
 impl Leader {
     fn new() -> Self {
-        let config = crate::common::config(&[(ServerId(1), Membership::Voter)], Mode::Standalone);
-        let config = Config { chunk_operations: 64, proposed_bytes_max: 1 << 25, ..config };
-        let (replica, ..) = crate::common::start(config, Now::default());
+        let config =
+            Config { chunk_operations: 64, proposed_bytes_max: 1 << 25, ..standalone_config() };
+        let core = Core::start(config);
         let names: Vec<_> = (0..1000).map(|number| format!("user{number}:x")).collect();
         let proved = |name: &String| OwnedId { scheme: "digest".to_owned(), id: name.clone() };
-        let mut leader = Self { replica, identities: names[..300].iter().map(proved).collect() };
+        let mut leader = Self { core, identities: names[..300].iter().map(proved).collect() };
         leader.submit(OpCode::CreateSession, &4000_i32, 1);
         let acl = Some(names.iter().map(|name| acl_entry("digest", name)).collect());
         leader.submit(
@@ -37,40 +35,21 @@ impl Leader {
             &CreateRequest { path: "/long".into(), data: None, acl, flags: 0 },
             1,
         );
-        leader.resume();
+        leader.core.resume();
         leader
     }
 
-    /// Submits a request `times` times and returns how many are proposed before the server yields.
-    /// The disk completes instantly, but only after all requests are submitted.
-    fn submit(&mut self, op: OpCode, body: &impl Encode, times: usize) -> usize {
+    /// Submits a request `times` times, in one batch.
+    fn submit(&mut self, op: OpCode, body: &impl Encode, times: usize) {
         let client = Client { shard: ShardId(0), connection: ConnectionId(1) };
         let (body, auth) = (body.to_bytes(), self.identities.as_slice().into());
         let request = Request { session: SessionId(7), xid: 1, op, body, auth };
         let input = || Input::Request { client, request: request.clone(), reads: None };
-        self.handle(std::iter::repeat_with(input).take(times).collect())
+        self.core.handle_batch(std::iter::repeat_with(input).take(times));
     }
 
-    /// Resumes the server until it is idle. Returns the number of new proposals.
-    fn resume(&mut self) -> usize {
-        let mut proposed = 0;
-        while self.replica.wants_to_resume() {
-            proposed += self.handle(vec![Input::Resume]);
-        }
-        proposed
-    }
-
-    fn handle(&mut self, inputs: Vec<Input>) -> usize {
-        let (before, mut outputs) = (self.replica.counters().proposed, Vec::new());
-        for input in inputs {
-            self.replica.handle(Now::default(), input, &mut outputs);
-        }
-        for output in outputs {
-            if let Output::Log(LogTask::Append { append, .. }) = output {
-                self.replica.handle(Now::default(), Input::Durable { append }, &mut Vec::new());
-            }
-        }
-        usize::try_from(self.replica.counters().proposed - before).unwrap()
+    fn proposed(&self) -> usize {
+        self.core.replica.counters().proposed.try_into().unwrap()
     }
 }
 
@@ -81,8 +60,11 @@ fn acl_entry<'a>(scheme: &'a str, id: &'a str) -> GivenAcl<'a> {
 /// Returns how many requests are proposed before the first yield, and checks that the rest follow.
 fn proposed_before_yield(op: OpCode, body: &impl Encode) -> usize {
     let mut leader = Leader::new();
-    let first = leader.submit(op, body, REQUEST_COUNT);
-    assert_eq!(first + leader.resume(), REQUEST_COUNT);
+    let before = leader.proposed();
+    leader.submit(op, body, REQUEST_COUNT);
+    let first = leader.proposed() - before;
+    leader.core.resume();
+    assert_eq!(leader.proposed() - before, REQUEST_COUNT);
     first
 }
 

@@ -1,31 +1,26 @@
 //! Tests the permits that limit how many large requests are read and in flight at a time.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use bytes::BytesMut;
 use jute::request::{SaslToken, SetDataRequest};
 use jute::{ErrorCode, OpCode};
-use replica::shard::{Limits, Load, Micros, Received};
-use replica::{Client, ConnectionId, Input, Outcome, SessionId, Shard, ShardId, ShardOutput};
+use replica::shard::{Limits, Load, Received};
+use replica::{ConnectionId, Input, Outcome, SessionId};
 use testkit::frames;
-use tree::DataTree;
-use zab::Zxid;
+
+use crate::shard_fixture::ShardFixture;
 
 const MEGABYTE: usize = 1_000_000;
 
 /// A shard that lets two frames of the largest size arrive while it processes two others, and six
 /// clients. The last client has a different IP.
 struct Fixture {
-    shard: Shard,
-    tree: DataTree,
+    server: ShardFixture,
     /// For each client, the bytes still in its socket, and the bytes that are read but not
     /// consumed.
     sockets: [BytesMut; 6],
     inputs: [BytesMut; 6],
-}
-
-fn client(number: usize) -> Client {
-    Client { shard: ShardId(0), connection: ConnectionId(number as u64) }
 }
 
 fn write(bytes: usize) -> BytesMut {
@@ -38,52 +33,32 @@ fn write(bytes: usize) -> BytesMut {
 impl Fixture {
     fn new() -> Self {
         let pending_per_server = Load { requests: 100, bytes: 2 * MEGABYTE };
-        let shard = Shard::new(
-            ShardId(0),
-            Limits { pending_per_server, upload_bytes: 2 * MEGABYTE, ..Limits::default() },
-            None,
-        );
-        let (sockets, inputs) = Default::default();
-        let mut fixture = Self { shard, tree: DataTree::new(0), sockets, inputs };
-        fixture.on_core(ShardOutput::Serving { generation: 0 });
-        for (number, session) in (0..6).zip((1..).map(SessionId)) {
-            let (client, password) = (client(number), [0; 16]);
-            let host = if number < 5 { 1 } else { 2 };
-            fixture.shard.open(client.connection, IpAddr::V4(Ipv4Addr::new(127, 0, 0, host)));
-            fixture.send(number, &frames::connect());
-            fixture.on_core(ShardOutput::Established {
-                client,
-                session,
-                timeout_ms: 1000,
-                password,
-            });
+        let limits = Limits { pending_per_server, upload_bytes: 2 * MEGABYTE, ..Limits::default() };
+        let mut server = ShardFixture::new(limits);
+        for (client, host) in (0..).zip([1, 1, 1, 1, 1, 2]) {
+            server.open(client, Ipv4Addr::new(127, 0, 0, host));
+            server.establish(client, SessionId(client.cast_signed() + 1));
         }
+        let mut fixture = Self { server, sockets: Default::default(), inputs: Default::default() };
+        fixture.settle();
         fixture.at_core();
         fixture
     }
 
-    fn on_core(&mut self, output: ShardOutput) {
-        self.shard.on_core(Micros(0), &self.tree, output);
-        self.settle();
-    }
-
-    fn send(&mut self, number: usize, bytes: &[u8]) {
-        self.sockets[number].extend_from_slice(bytes);
-        self.run_slice(number);
+    fn send(&mut self, client: u64, bytes: &[u8]) {
+        self.sockets[client as usize].extend_from_slice(bytes);
+        self.run_slice(client);
         self.settle();
     }
 
     /// Reads like a server: in small amounts, for as long as the shard allows.
-    fn run_slice(&mut self, number: usize) {
-        let (connection, input) = (client(number).connection, &mut self.inputs[number]);
+    fn run_slice(&mut self, client: u64) {
+        let socket = &mut self.sockets[client as usize];
+        let input = &mut self.inputs[client as usize];
         loop {
-            while self.shard.receive(Micros(0), &self.tree, connection, input)
-                == Ok(Received::Partial)
-            {}
-            let mut taken = BytesMut::new();
-            let status = self.shard.flush(connection, frames::socket(&mut taken)).unwrap();
-            let socket = &mut self.sockets[number];
-            if socket.is_empty() || !status.may_receive {
+            while self.server.receive(client, input) == Ok(Received::Partial) {}
+            self.server.output(client);
+            if socket.is_empty() || !self.server.status(client).may_receive {
                 return;
             }
             input.extend_from_slice(&socket.split_to(socket.len().min(16_000)));
@@ -91,8 +66,8 @@ impl Fixture {
     }
 
     fn settle(&mut self) {
-        while let woken @ [_, ..] = &self.shard.take_woken()[..] {
-            woken.iter().for_each(|it| self.run_slice(usize::try_from(it.0).unwrap()));
+        while let woken @ [_, ..] = &self.server.shard.take_woken()[..] {
+            woken.iter().for_each(|it| self.run_slice(it.0));
         }
     }
 
@@ -102,20 +77,20 @@ impl Fixture {
             Input::Request { client, .. } => Some(client.connection.0),
             _ => None,
         };
-        self.shard.take_for_core().into_iter().filter_map(of_client).collect()
+        self.server.shard.take_for_core().into_iter().filter_map(of_client).collect()
     }
 
-    fn respond(&mut self, number: usize) {
-        let outcome = Outcome::Error(ErrorCode::BadVersion);
-        self.on_core(ShardOutput::Reply { client: client(number), xid: 1, zxid: Zxid(1), outcome });
+    fn respond(&mut self, client: u64) {
+        self.server.reply(client, 1, 1, Outcome::Error(ErrorCode::BadVersion));
+        self.settle();
     }
 
     /// Runs the timer `checks` times, a quarter of a tick each. Returns the clients that are
     /// closed.
-    fn wait(&mut self, checks: usize) -> Vec<usize> {
-        (0..checks).for_each(|_| self.shard.on_timer(&self.tree));
+    fn wait(&mut self, checks: usize) -> Vec<u64> {
+        (0..checks).for_each(|_| self.server.on_timer());
         self.settle();
-        (0..6).filter(|number| self.shard.is_closing(client(*number).connection)).collect()
+        (0..6).filter(|client| self.server.is_closing(*client)).collect()
     }
 }
 
@@ -181,7 +156,7 @@ fn slow_uploads_are_not_closed_and_delay_only_other_long_uploads() {
 fn closed_connection_holds_its_permit_until_the_core_responds() {
     let mut fixture = Fixture::new();
     (0..4).for_each(|number| fixture.send(number, &write(MEGABYTE)));
-    [0, 2].into_iter().for_each(|number| fixture.shard.closed(client(number).connection));
+    [0, 2].into_iter().for_each(|number| fixture.server.shard.closed(ConnectionId(number)));
     fixture.settle();
     assert_eq!(fixture.at_core(), [0, 1]);
     fixture.respond(0);
@@ -200,7 +175,7 @@ fn overtaking_frames_are_charged_to_the_next_request() {
 #[test]
 fn large_handshake_is_rejected() {
     let mut fixture = Fixture::new();
-    fixture.shard.open(ConnectionId(9), IpAddr::V4(Ipv4Addr::LOCALHOST));
+    fixture.server.open(9, Ipv4Addr::LOCALHOST);
     let mut input = write(MEGABYTE).split_to(20_000);
-    assert!(fixture.shard.receive(Micros(0), &fixture.tree, ConnectionId(9), &mut input).is_err());
+    assert!(fixture.server.receive(9, &mut input).is_err());
 }

@@ -8,66 +8,30 @@ use jute::codec::Encode;
 use jute::request::SetDataRequest;
 use jute::{OpCode, OwnedId};
 use replica::{
-    Input, LogTask, Mode, Now, Order, Output, PeerMessage, PeerTask, Replica, Report, Request,
-    SessionId,
+    Input, LogTask, Mode, Order, Output, PeerMessage, PeerTask, Report, Request, SessionId,
 };
-use zab::{Epoch, LinkId, MemberStatus, Membership, Message, Millis, ServerId, Zxid};
+use zab::{Epoch, LinkId, MemberStatus, Membership, Message, ServerId, Zxid};
+
+use crate::replica_fixture::{Core, config};
 
 const LEADER: ServerId = ServerId(1);
 const OBSERVER: ServerId = ServerId(2);
 const LINK: LinkId = LinkId(7);
 
-/// Server 1, the only voter, which leads epoch 1 and is serving. Server 2 is an observer that has
-/// not joined yet.
-struct Leader {
-    replica: Replica,
-    now_ms: u64,
-    outputs: Vec<Output>,
+/// Returns server 1, the only voter, which leads epoch 1 and is serving. Server 2 is an observer
+/// that has not joined yet.
+fn start_leader() -> Core {
+    let members = [(LEADER, Membership::Voter), (OBSERVER, Membership::Observer)];
+    let mut leader = Core::start(config(&members, Mode::Ensemble));
+    let leads = Report::StatusChanged(MemberStatus::Leading { epoch: Epoch(1) });
+    let says_it_leads = |output: &Output| matches!(output, Output::Report(it) if *it == leads);
+    assert!(leader.outputs.iter().any(says_it_leads));
+    leader.handle(Input::LinkAccepted { link: LINK });
+    leader.outputs.clear();
+    leader
 }
 
-impl Leader {
-    fn new() -> Self {
-        let members = [(LEADER, Membership::Voter), (OBSERVER, Membership::Observer)];
-        let config = crate::common::config(&members, Mode::Ensemble);
-        let (replica, _, outputs) = crate::common::start(config, Now::default());
-        let mut leader = Self { replica, now_ms: 0, outputs: Vec::new() };
-        leader.execute(outputs);
-        let leads = Report::StatusChanged(MemberStatus::Leading { epoch: Epoch(1) });
-        assert!(
-            leader
-                .outputs
-                .iter()
-                .any(|it| matches!(it, Output::Report(report) if *report == leads))
-        );
-        leader.handle(Input::LinkAccepted { link: LINK });
-        leader.outputs.clear();
-        leader
-    }
-
-    fn handle(&mut self, input: Input) {
-        let now = Now { monotonic: Millis(self.now_ms), wall_ms: 0 };
-        let mut outputs = Vec::new();
-        self.replica.handle(now, input, &mut outputs);
-        self.execute(outputs);
-    }
-
-    /// Records the outputs and completes all storage tasks instantly.
-    fn execute(&mut self, outputs: Vec<Output>) {
-        for output in outputs {
-            let stored = match &output {
-                Output::Log(LogTask::Append { append, .. }) => {
-                    Some(Input::Durable { append: *append })
-                }
-                Output::Log(LogTask::SaveEpochs { epochs }) => {
-                    Some(Input::EpochsSaved { epochs: *epochs })
-                }
-                _ => None,
-            };
-            self.outputs.push(output);
-            stored.into_iter().for_each(|input| self.handle(input));
-        }
-    }
-
+impl Core {
     fn receive(&mut self, message: PeerMessage) {
         self.handle(Input::Message { link: LINK, message });
     }
@@ -145,7 +109,7 @@ fn touch() -> PeerMessage {
 #[test]
 fn link_is_closed_on_any_message_before_the_handshake() {
     for message in [create_session, set_data_as_super, revalidate, touch, || PeerMessage::Sync] {
-        let mut leader = Leader::new();
+        let mut leader = start_leader();
         leader.receive(message());
         let outputs = format!("{:?}", leader.outputs);
         assert!(leader.closed_link() && leader.outputs.len() == 1, "{:?}: {outputs}", message());
@@ -159,7 +123,7 @@ fn link_is_closed_on_any_message_before_the_handshake() {
 #[test]
 fn unsynced_learner_cannot_forward_requests() {
     for message in [create_session, set_data_as_super, revalidate, || PeerMessage::Sync] {
-        let mut leader = Leader::new();
+        let mut leader = start_leader();
         leader.start_handshake();
         leader.receive(message());
         assert!(
@@ -173,7 +137,7 @@ fn unsynced_learner_cannot_forward_requests() {
 
 #[test]
 fn synced_learner_forwards_client_requests() {
-    let mut leader = Leader::new();
+    let mut leader = start_leader();
     leader.start_handshake();
     leader.finish_sync();
     leader.receive(create_session());
@@ -188,7 +152,7 @@ fn synced_learner_forwards_client_requests() {
 
 #[test]
 fn only_synced_learners_keep_sessions_alive() {
-    let mut leader = Leader::new();
+    let mut leader = start_leader();
     leader.start_handshake();
     leader.finish_sync();
     leader.receive(create_session());
@@ -212,7 +176,7 @@ fn only_synced_learners_keep_sessions_alive() {
 
 #[test]
 fn non_member_is_rejected_as_learner() {
-    let mut leader = Leader::new();
+    let mut leader = start_leader();
     leader.receive(PeerMessage::Zab(Message::LearnerInfo {
         id: ServerId(9),
         membership: Membership::Voter,
@@ -227,7 +191,7 @@ fn non_member_is_rejected_as_learner() {
 /// the error transaction that an Apache ZooKeeper leader would produce if it handled this case.
 #[test]
 fn malformed_forwarded_request_gets_an_error_and_keeps_the_link() {
-    let mut leader = Leader::new();
+    let mut leader = start_leader();
     leader.start_handshake();
     leader.finish_sync();
     leader.receive(create_session());
@@ -252,7 +216,7 @@ fn malformed_forwarded_request_gets_an_error_and_keeps_the_link() {
 
 #[test]
 fn ping_with_a_malformed_session_list_closes_the_link() {
-    let mut leader = Leader::new();
+    let mut leader = start_leader();
     leader.start_handshake();
     leader.finish_sync();
     let ping = |sessions: &'static [u8]| {

@@ -2,7 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod common;
+mod replica_fixture;
+mod shard_fixture;
 
 mod costly_writes;
 mod large_reads;

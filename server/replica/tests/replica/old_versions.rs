@@ -3,12 +3,10 @@
 use bytes::BytesMut;
 use jute::request::SetDataRequest;
 use jute::{Encode, OpCode};
-use replica::{
-    Client, Config, ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Request, SessionId,
-    ShardId,
-};
-use tree::{MemoryPressure, SharedTree, TreeWriter};
-use zab::{Membership, Millis, ServerId};
+use replica::{Client, Config, ConnectionId, Input, Request, SessionId, ShardId};
+use tree::{MemoryPressure, TreeWriter};
+
+use crate::replica_fixture::{Core, standalone_config};
 
 const TREE_BYTES: usize = 4 << 20;
 const MEMORY_BYTES: u64 = 6 << 20;
@@ -16,43 +14,30 @@ const MEMORY_BYTES: u64 = 6 << 20;
 /// The growth of the last chunk, and of the limit during the first second.
 const TOLERANCE_BYTES: u64 = 300 << 10;
 
-/// A standalone server whose log completes instantly.
-struct Server {
-    replica: Replica,
-    tree: SharedTree,
-    now: Now,
+/// Returns a standalone server with one session.
+fn start() -> Core {
+    let mut config =
+        Config { chunk_operations: 16, snapshot_txns: u32::MAX, ..standalone_config() };
+    config.features.tree_memory_max = Some(MEMORY_BYTES as usize);
+    let mut server = Core::start(config);
+    server.submit(OpCode::CreateSession, &10_000_i32);
+    server
 }
 
-impl Server {
-    fn new() -> Self {
-        let config = crate::common::config(&[(ServerId(1), Membership::Voter)], Mode::Standalone);
-        let mut config = Config { chunk_operations: 16, snapshot_txns: u32::MAX, ..config };
-        config.features.tree_memory_max = Some(MEMORY_BYTES as usize);
-        let (replica, tree, _) = crate::common::start(config, Now::default());
-        let mut server = Self { replica, tree, now: Now::default() };
-        server.submit(OpCode::CreateSession, &10_000_i32);
-        server
-    }
-
-    fn handle(&mut self, input: Input) {
-        let mut inputs = std::collections::VecDeque::from([input]);
-        while let Some(input) =
-            inputs.pop_front().or_else(|| self.replica.wants_to_resume().then_some(Input::Resume))
-        {
-            let mut outputs = Vec::new();
-            self.replica.handle(self.now, input, &mut outputs);
-            inputs.extend(outputs.into_iter().filter_map(|output| match output {
-                Output::Log(LogTask::Append { append, .. }) => Some(Input::Durable { append }),
-                _ => None,
-            }));
-        }
+impl Core {
+    /// Handles an input and all work that follows from it. It keeps no output, because an output
+    /// could retain a frozen tree.
+    fn finish(&mut self, input: Input) {
+        self.handle(input);
+        self.resume();
+        self.outputs.clear();
     }
 
     fn submit(&mut self, op: OpCode, body: &impl Encode) {
         let client = Client { shard: ShardId(0), connection: ConnectionId(1) };
         let (body, auth) = (body.to_bytes(), [].into());
         let request = Request { session: SessionId(7), xid: 1, op, body, auth };
-        self.handle(Input::Request { client, request, reads: None });
+        self.finish(Input::Request { client, request, reads: None });
     }
 
     /// Fills the tree with values of `bytes`, freezes it, and requests that all are overwritten.
@@ -77,13 +62,14 @@ impl Server {
 
     /// Runs the timers for `ms`. Returns the number of transactions that are applied meanwhile.
     fn run(&mut self, ms: u64) -> u64 {
-        let (end, before) = (self.now.monotonic.plus(ms), self.replica.counters().applied);
-        while let Some(at) = self.replica.wake_at().filter(|at| *at <= end) {
-            self.now.monotonic = Millis(at.0.max(self.now.monotonic.0));
-            self.handle(Input::Touched { sessions: vec![SessionId(7)], without_login: Vec::new() });
-            self.handle(Input::Tick);
+        let end_ms = self.now_ms + ms;
+        let before = self.replica.counters().applied;
+        while let Some(at) = self.replica.wake_at().filter(|at| at.0 <= end_ms) {
+            self.now_ms = self.now_ms.max(at.0);
+            self.finish(Input::Touched { sessions: vec![SessionId(7)], without_login: Vec::new() });
+            self.finish(Input::Tick);
         }
-        self.now.monotonic = end;
+        self.now_ms = end_ms;
         self.replica.counters().applied - before
     }
 
@@ -97,7 +83,7 @@ impl Server {
 #[test]
 fn writes_wait_for_a_frozen_tree_and_finish_after_it() {
     for bytes in [100, 400, 1000, 100_000] {
-        let mut server = Server::new();
+        let mut server = start();
         let writer = server.overwrite_frozen(bytes);
         server.run(100);
         server.check_memory();
@@ -114,7 +100,7 @@ fn writes_wait_for_a_frozen_tree_and_finish_after_it() {
 
 #[test]
 fn writes_continue_as_a_snapshot_passes_the_old_values() {
-    let mut server = Server::new();
+    let mut server = start();
     let mut writer = server.overwrite_frozen(1000);
     for _ in 0..3 {
         writer.next_chunk(TREE_BYTES / 8, &mut BytesMut::new());
@@ -125,7 +111,7 @@ fn writes_continue_as_a_snapshot_passes_the_old_values() {
 
 #[test]
 fn writes_continue_slowly_while_a_snapshot_hangs() {
-    let mut server = Server::new();
+    let mut server = start();
     let _writer = server.overwrite_frozen(1000);
     assert!((20..50).contains(&server.run(5000)));
 }

@@ -4,23 +4,21 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::{Buf, BytesMut};
-use replica::shard::{Limits, Micros};
-use replica::{Config, ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Shard, ShardId};
+use replica::shard::Limits;
+use replica::{Config, ConnectionId, Mode};
 use testkit::conformance::{
     self, ConformanceDriver, ServerOutput, ServerUnderTest as AnySide, golden_text,
 };
-use testkit::frames;
-use tree::SharedTree;
 use zab::{Membership, ServerId};
+
+use crate::replica_fixture::{Server, config};
 
 /// The `jute.maxbuffer` that the end-to-end conformance test also uses.
 const FRAME_BYTES_MAX: usize = 0xf_ffff;
 
-/// A standalone server whose disk completes writes instantly.
+/// A standalone server with one connection at a time.
 struct StandaloneServer {
-    replica: Replica,
-    shard: Shard,
-    tree: SharedTree,
+    server: Server,
     connection: ConnectionId,
     input: BytesMut,
     output: BytesMut,
@@ -33,53 +31,24 @@ impl StandaloneServer {
             session_timeout_ms_min: 2000,
             session_timeout_ms_max: 600_000,
             snapshot_txns: 100_000,
-            ..crate::common::config(&[(ServerId(0), Membership::Voter)], Mode::Standalone)
+            ..config(&[(ServerId(0), Membership::Voter)], Mode::Standalone)
         };
-        let (replica, tree, outputs) = crate::common::start(config, now());
         let limits = Limits { frame_bytes_max: FRAME_BYTES_MAX, ..Limits::default() };
-        let shard = Shard::new(ShardId(0), limits, None);
-        let (input, output) = (BytesMut::new(), BytesMut::new());
-        let connection = ConnectionId(0);
-        let mut server = Self { replica, shard, tree, connection, input, output, is_closed: true };
-        server.execute(outputs);
-        server
-    }
-
-    fn execute(&mut self, outputs: Vec<Output>) {
-        let mut inputs = Vec::new();
-        for output in outputs {
-            match output {
-                Output::Log(LogTask::Append { append, .. }) => {
-                    inputs.push(Input::Durable { append })
-                }
-                Output::Shard(output) => {
-                    self.shard.on_core(Micros(0), &self.tree.read(), output);
-                }
-                _ => {}
-            }
+        Self {
+            server: Server::start(config, limits),
+            connection: ConnectionId(0),
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            is_closed: true,
         }
-        inputs.extend(self.shard.take_for_core());
-        if inputs.is_empty() {
-            return;
-        }
-        let mut outputs = Vec::new();
-        for input in inputs {
-            self.replica.handle(now(), input, &mut outputs);
-        }
-        self.execute(outputs);
-    }
-
-    fn take_output(&mut self) {
-        self.shard.flush(self.connection, frames::socket(&mut self.output)).unwrap();
-        self.is_closed |= self.shard.is_closing(self.connection);
     }
 }
 
 impl AnySide for StandaloneServer {
     fn open(&mut self) {
-        self.shard.closed(self.connection);
+        self.server.shard.closed(self.connection);
         self.connection.0 += 1;
-        self.shard.open(self.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
+        self.server.shard.open(self.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
         self.input.clear();
         self.output.clear();
         self.is_closed = false;
@@ -90,12 +59,9 @@ impl AnySide for StandaloneServer {
         if self.is_closed {
             return;
         }
-        let tree = self.tree.clone();
-        let now = Micros(0);
-        let received = self.shard.receive(now, &tree.read(), self.connection, &mut self.input);
-        self.is_closed |= received.is_err();
-        self.execute(Vec::new());
-        self.take_output();
+        let received = self.server.receive(self.connection, &mut self.input);
+        self.server.flush(self.connection, &mut self.output);
+        self.is_closed = received.is_err() || self.server.shard.is_closing(self.connection);
     }
 
     fn receive(&mut self) -> ServerOutput {
@@ -108,11 +74,6 @@ impl AnySide for StandaloneServer {
             _ => ServerOutput::Nothing,
         }
     }
-}
-
-/// Returns a plausible wall-clock time.
-fn now() -> Now {
-    Now { wall_ms: 1_700_000_000_000, ..Now::default() }
 }
 
 #[test]

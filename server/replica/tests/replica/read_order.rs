@@ -8,63 +8,30 @@ use jute::codec::Encode;
 use jute::request::{ReadRequest, SetDataRequest, xid};
 use jute::response::{GetDataResponse, ReplyHeader};
 use jute::{Decode, OpCode};
-use replica::shard::{Limits, Micros};
-use replica::{Config, ConnectionId, Input, LogTask, Mode, Now, Output, Replica, Shard, ShardId};
+use replica::shard::Limits;
+use replica::{Config, ConnectionId};
 use testkit::frames;
-use tree::SharedTree;
-use zab::{AppendId, Membership, ServerId};
 
-/// A standalone server whose disk reports durability only on request.
-struct Server {
-    replica: Replica,
-    shard: Shard,
-    tree: SharedTree,
-    appended: AppendId,
-}
+use crate::replica_fixture::{Server, standalone_config};
 
 impl Server {
     fn new() -> Self {
         Self::with_chunk_size(1 << 30)
     }
 
+    /// Returns a standalone server whose disk reports durability only on request.
     fn with_chunk_size(chunk_operations: usize) -> Self {
-        let config = crate::common::config(&[(ServerId(1), Membership::Voter)], Mode::Standalone);
-        let config = Config { chunk_operations, ..config };
-        let (replica, tree, outputs) = crate::common::start(config, Now::default());
-        let shard = Shard::new(ShardId(0), Limits::default(), None);
-        let mut server = Self { replica, shard, tree, appended: AppendId(0) };
-        server.execute(outputs);
+        let config = Config { chunk_operations, ..standalone_config() };
+        let mut server = Self::start(config, Limits::default());
+        server.core.is_disk_stalled = true;
         server
     }
 
-    fn handle(&mut self, inputs: Vec<Input>) {
-        let mut outputs = Vec::new();
-        for input in inputs {
-            self.replica.handle(Now::default(), input, &mut outputs);
-        }
-        self.execute(outputs);
-    }
-
-    /// Executes a complete batch of outputs, as the shell does.
-    fn execute(&mut self, outputs: Vec<Output>) {
-        for output in outputs {
-            match output {
-                Output::Log(LogTask::Append { append, .. }) => self.appended = append,
-                Output::Shard(output) => {
-                    self.shard.on_core(Micros(0), &self.tree.read(), output);
-                }
-                _ => {}
-            }
-        }
-        let inputs = self.shard.take_for_core();
-        if !inputs.is_empty() {
-            self.handle(inputs);
-        }
-    }
-
-    /// Reports everything appended so far as durable.
+    /// Reports everything appended so far as durable, in one input.
     fn sync(&mut self) {
-        self.handle(vec![Input::Durable { append: self.appended }]);
+        let newest = self.core.waiting.drain(..).next_back().unwrap();
+        self.core.handle(newest);
+        self.settle();
     }
 }
 
@@ -80,7 +47,7 @@ impl Client {
         server.shard.open(client.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
         client.send(server);
         server.sync();
-        server.shard.flush(client.connection, frames::socket(&mut BytesMut::new())).unwrap();
+        server.flush(client.connection, &mut BytesMut::new());
         client
     }
 
@@ -106,18 +73,13 @@ impl Client {
 
     /// Delivers all buffered requests at once.
     fn send(&mut self, server: &mut Server) {
-        let tree = server.tree.clone();
-        let received =
-            server.shard.receive(Micros(0), &tree.read(), self.connection, &mut self.sent);
-        received.unwrap();
-        let inputs = server.shard.take_for_core();
-        server.handle(inputs);
+        server.receive(self.connection, &mut self.sent).unwrap();
     }
 
     /// Returns one word per received frame: `set`, `event`, or the data that was read.
     fn received(&self, server: &mut Server) -> Vec<String> {
         let mut output = BytesMut::new();
-        server.shard.flush(self.connection, frames::socket(&mut output)).unwrap();
+        server.flush(self.connection, &mut output);
         let word = |(header, body): (ReplyHeader, Bytes)| {
             assert_eq!(header.err, 0);
             match GetDataResponse::decode_all(&body) {
@@ -169,7 +131,7 @@ fn reads_between_two_writes_count_as_work_of_the_core() {
         let mut client = Client::connect(&mut server, 1);
         (0..reads).fold(client.set("a"), |client, _| client.get()).set("b").send(&mut server);
         server.sync();
-        server.replica.wants_to_resume()
+        server.core.replica.wants_to_resume()
     };
     assert_eq!([1, 30].map(yields), [false, true]);
 }

@@ -1,75 +1,79 @@
 //! Tests that watches and events are never refused or lost, and that the shards close a connection
 //! only when they exceed their shared memory budget.
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::mpsc::{Receiver, channel};
 
 use bytes::BytesMut;
 use jute::request::{AddWatchRequest, ReadRequest, SetWatches, xid};
 use jute::{Encode, ErrorCode, OpCode};
-use replica::shard::{Limits, Micros, Received, SharedUsage};
-use replica::{Changes, Client, ConnectionId, SessionId, Shard, ShardId, ShardOutput};
+use replica::shard::{Limits, Received, SharedUsage};
+use replica::{Changes, ConnectionId, Shard, ShardId, ShardOutput};
 use testkit::frames;
-use tree::DataTree;
 use zab::Zxid;
 
-const NOW: Micros = Micros(0);
+use crate::shard_fixture::{ShardFixture, empty_tree};
 
-/// The shards of one server. A client's number is also its connection id and session id.
+#[derive(Clone, Copy)]
+struct Client {
+    shard: usize,
+    /// The id of the connection and of the session.
+    number: u64,
+}
+
+/// The shards of one server.
 struct Fixture {
-    shards: Vec<Shard>,
-    tree: DataTree,
+    shards: Vec<ShardFixture>,
     /// The shards that another shard has woken.
     woken: Receiver<usize>,
 }
 
 impl Fixture {
     fn new(count: u16, limits: Limits) -> Self {
-        let (tree, (wake, woken)) = (DataTree::new(0), channel());
+        let tree = empty_tree();
+        let (wake, woken) = channel();
         let usage = SharedUsage::waking(count.into(), move |shard| wake.send(shard).unwrap());
         let start = |id| {
-            let mut shard = Shard::sharing(ShardId(id), limits, None, usage.clone());
-            shard.on_core(NOW, &tree, ShardOutput::Serving { generation: 0 });
-            shard
+            let shard = Shard::sharing(ShardId(id), limits, None, usage.clone());
+            ShardFixture::serving(ShardId(id), shard, tree.clone())
         };
-        Self { shards: (0..count).map(start).collect(), tree, woken }
+        Self { shards: (0..count).map(start).collect(), woken }
     }
 
     fn with_budget(count: u16, connection_bytes: usize) -> Self {
         Self::new(count, Limits { connection_bytes, ..Limits::default() })
     }
 
-    fn connect(&mut self, shard: u16, number: u64) -> Client {
-        let client = Client { shard: ShardId(shard), connection: ConnectionId(number) };
-        let shard = &mut self.shards[usize::from(shard)];
-        shard.open(client.connection, IpAddr::V4(Ipv4Addr::LOCALHOST));
-        shard.receive(NOW, &self.tree, client.connection, &mut frames::connect()).unwrap();
-        let (session, password) = (SessionId(number.cast_signed()), [0; 16]);
-        let established = ShardOutput::Established { client, session, timeout_ms: 1000, password };
-        shard.on_core(NOW, &self.tree, established);
-        self.frames(client);
-        client
+    fn connect(&mut self, shard: usize, number: u64) -> Client {
+        self.shards[shard].connect(number);
+        Client { shard, number }
     }
 
+    /// Sends a request, and runs all of its chunks.
     fn request(&mut self, client: Client, op: OpCode, body: &impl Encode) {
-        let (shard, mut bytes) = (&mut self.shards[usize::from(client.shard.0)], BytesMut::new());
-        frames::push_request(1, op, body, &mut bytes);
-        while shard.receive(NOW, &self.tree, client.connection, &mut bytes) == Ok(Received::Partial)
-            || shard.status(client.connection).has_runnable_reads
+        let shard = &mut self.shards[client.shard];
+        let mut input = BytesMut::new();
+        frames::push_request(1, op, body, &mut input);
+        while shard.receive(client.number, &mut input) == Ok(Received::Partial)
+            || shard.status(client.number).has_runnable_reads
         {}
+    }
+
+    /// Sends the first `bytes` of a frame of 900 kB.
+    fn start_upload(&mut self, client: Client, bytes: usize) {
+        let mut input = BytesMut::from(&900_000_i32.to_be_bytes()[..]);
+        input.resize(bytes, 0);
+        self.shards[client.shard].receive(client.number, &mut input).unwrap();
     }
 
     /// Returns the xid and the error code of each frame since the last call.
     fn frames(&mut self, client: Client) -> Vec<(i32, i32)> {
-        let (shard, mut all) = (&mut self.shards[usize::from(client.shard.0)], BytesMut::new());
-        shard.flush(client.connection, frames::socket(&mut all)).unwrap();
-        frames::decode_replies(all).iter().map(|(header, _)| (header.xid, header.err)).collect()
+        self.shards[client.shard].errors(client.number)
     }
 
     /// Sets `count` watches of about 10 kB each, on paths that no other client watches.
     fn watch(&mut self, client: Client, count: usize) {
         for number in 0..count {
-            let path = format!("/{}-{number:09800}", client.connection.0);
+            let path = format!("/{}-{number:09800}", client.number);
             self.request(
                 client,
                 OpCode::Exists,
@@ -82,24 +86,22 @@ impl Fixture {
 
     /// Applies one transaction that changes the root `count` times.
     fn change_root(&mut self, count: usize) {
-        let zxid = self.tree.last_zxid() + 1;
-        let change = frames::change_root(&mut self.tree, zxid).remove(0);
+        let tree = &self.shards[0].tree;
+        let zxid = tree.read().last_zxid() + 1;
+        let change = frames::change_root(&mut tree.write(), zxid).remove(0);
         for shard in &mut self.shards {
             let changes = Changes::take(&mut vec![change.clone(); count]);
-            shard.begin_batch();
-            shard.on_core(NOW, &self.tree, ShardOutput::Applied { zxid: Zxid(zxid), changes });
-            while shard.wants_to_resume() {
-                shard.resume(NOW, &self.tree);
-            }
+            shard.on_core(ShardOutput::Applied { zxid: Zxid(zxid), changes });
+            shard.drain_backlog();
         }
     }
 
     /// Runs each timer twice. Returns the sessions that were closed since the last call.
     fn closed(&mut self) -> Vec<i64> {
         for _ in 0..2 {
-            self.shards.iter_mut().for_each(|shard| shard.on_timer(&self.tree));
+            self.shards.iter_mut().for_each(ShardFixture::on_timer);
         }
-        let closed = self.shards.iter_mut().flat_map(Shard::take_closed_for_memory);
+        let closed = self.shards.iter_mut().flat_map(|it| it.shard.take_closed_for_memory());
         closed.map(|it| it.session.0).collect()
     }
 }
@@ -109,7 +111,7 @@ fn one_connection_may_use_the_budget_of_all_shards() {
     let mut fixture = Fixture::with_budget(31, 1_000_000);
     let client = fixture.connect(7, 1);
     fixture.watch(client, 95);
-    assert_eq!((fixture.closed(), fixture.shards[7].counters().watches), (vec![], 95));
+    assert_eq!((fixture.closed(), fixture.shards[7].shard.counters().watches), (vec![], 95));
 }
 
 #[test]
@@ -134,7 +136,7 @@ fn largest_holder_on_any_shard_is_the_only_one_closed() {
     fixture.watch(growing, 50);
     assert_eq!(fixture.closed(), [1]);
     // The watches of the closed connection are still in the table.
-    assert_eq!((fixture.closed(), fixture.shards[2].counters().watches), (vec![], 60));
+    assert_eq!((fixture.closed(), fixture.shards[2].shard.counters().watches), (vec![], 60));
 }
 
 #[test]
@@ -142,7 +144,7 @@ fn watches_are_bounded_without_the_timer() {
     let mut fixture = Fixture::with_budget(1, 1_000_000);
     let client = fixture.connect(0, 1);
     fixture.watch(client, 300);
-    let counters = fixture.shards[0].counters();
+    let counters = fixture.shards[0].shard.counters();
     assert!((100..120).contains(&counters.watches), "{} watches", counters.watches);
     assert_eq!(counters.closed_for_memory, 1);
 }
@@ -152,9 +154,7 @@ fn partial_request_counts_as_held_memory() {
     let mut fixture = Fixture::with_budget(1, 1_000_000);
     let [watcher, uploader] = [1, 2].map(|number| fixture.connect(0, number));
     fixture.watch(watcher, 40);
-    let mut input = BytesMut::from(&900_000_i32.to_be_bytes()[..]);
-    input.resize(700_000, 0);
-    fixture.shards[0].receive(NOW, &fixture.tree, uploader.connection, &mut input).unwrap();
+    fixture.start_upload(uploader, 700_000);
     assert_eq!(fixture.closed(), [2]);
 }
 
@@ -162,18 +162,15 @@ fn partial_request_counts_as_held_memory() {
 fn shards_get_permits_for_large_uploads_in_turn() {
     let mut fixture = Fixture::new(15, Limits { upload_bytes: 1, ..Limits::default() });
     let clients = [(9, 1), (5, 2), (9, 3), (2, 4)].map(|(at, id)| fixture.connect(at, id));
-    for Client { shard, connection } in clients {
-        let mut input = BytesMut::from(&900_000_i32.to_be_bytes()[..]);
-        input.resize(100_000, 0);
-        let shard = &mut fixture.shards[usize::from(shard.0)];
-        shard.receive(NOW, &fixture.tree, connection, &mut input).unwrap();
+    for client in clients {
+        fixture.start_upload(client, 100_000);
     }
-    for Client { shard, connection } in clients {
-        let holders = (0..15).filter(|it| fixture.shards[*it].counters().upload_bytes > 0);
-        assert_eq!(Vec::from_iter(holders), [usize::from(shard.0)]);
-        fixture.shards[usize::from(shard.0)].closed(connection);
+    for Client { shard, number } in clients {
+        let holders = (0..15).filter(|it| fixture.shards[*it].shard.counters().upload_bytes > 0);
+        assert_eq!(Vec::from_iter(holders), [shard]);
+        fixture.shards[shard].shard.closed(ConnectionId(number));
         for woken in fixture.woken.try_iter() {
-            fixture.shards[woken].resume(NOW, &fixture.tree);
+            fixture.shards[woken].resume();
         }
     }
 }
@@ -185,11 +182,11 @@ fn output_that_was_sent_closes_no_connection_of_another_shard() {
         fixture.request(client, OpCode::AddWatch, &AddWatchRequest { path: "/".into(), mode: 1 });
     }
     fixture.change_root(40_000);
-    for connection in [1, 2].map(ConnectionId) {
-        assert_eq!(fixture.frames(Client { shard: ShardId(0), connection }).len(), 40_001);
+    for number in [1, 2] {
+        assert_eq!(fixture.frames(Client { shard: 0, number }).len(), 40_001);
     }
-    assert!(fixture.shards[0].has_freed_memory());
-    fixture.shards[0].resume(NOW, &fixture.tree);
+    assert!(fixture.shards[0].shard.has_freed_memory());
+    fixture.shards[0].resume();
     let other = fixture.connect(1, 3);
     fixture.watch(other, 300);
     assert_eq!(fixture.closed(), []);
@@ -209,7 +206,7 @@ fn watches_are_restored_without_events_when_the_budget_is_full() {
         &SetWatches { relative_zxid: 0, data, exist, child },
     );
     assert_eq!((fixture.frames(returning), fixture.closed()), (vec![(1, 0)], vec![1]));
-    assert_eq!(fixture.shards[0].counters().watches, 95 + 2001);
+    assert_eq!(fixture.shards[0].shard.counters().watches, 95 + 2001);
 }
 
 #[test]

@@ -1,18 +1,19 @@
 //! Tests that a learner frees a large tree while a snapshot arrives, and gets a tree back.
 
-use replica::{Input, LogTask, Mode, Now, Output, PeerMessage, Rebuild, Replica};
-use tree::{DataTree, SharedTree};
+use replica::{Input, LogTask, Mode, Output, PeerMessage, Rebuild};
+use tree::DataTree;
 use zab::{
-    Affiliation, Epoch, LinkId, Membership, Message, Millis, Notification, ServerId, ServerState,
-    Vote, Zxid,
+    Affiliation, Epoch, LinkId, Membership, Message, Notification, ServerId, ServerState, Vote,
+    Zxid,
 };
+
+use crate::replica_fixture::{Core, config};
 
 const LEADER: ServerId = ServerId(2);
 const LINK: LinkId = LinkId::DIALED;
 
 struct Learner {
-    replica: Replica,
-    tree: SharedTree,
+    core: Core,
 }
 
 impl Learner {
@@ -20,12 +21,13 @@ impl Learner {
     /// configuration, which a new tree lacks.
     fn receiving(tree_bytes_max: usize) -> Self {
         let members = [(ServerId(1), Membership::Observer), (LEADER, Membership::Voter)];
-        let mut config = crate::common::config(&members, Mode::Ensemble);
+        let mut config = config(&members, Mode::Ensemble);
         config.features.tree_bytes_max = Some(tree_bytes_max);
         config.features.read_only_mode = true;
-        let (replica, tree, _) = crate::common::start(config, Now::default());
-        tree.write().set_config(b"own", 0, 0);
-        let mut learner = Self { replica, tree };
+        let mut core = Core::start(config);
+        core.is_disk_stalled = true;
+        core.tree.write().set_config(b"own", 0, 0);
+        let mut learner = Self { core };
         let notification = Notification {
             state: ServerState::Leading,
             vote: Vote { epoch: Epoch(1), zxid: Zxid::ZERO, leader: LEADER },
@@ -51,14 +53,14 @@ impl Learner {
 
     /// Handles an input, and returns the storage tasks that it causes.
     fn handle(&mut self, now_ms: u64, input: Input) -> Vec<LogTask> {
-        let mut outputs = Vec::new();
-        self.replica.handle(Now { monotonic: Millis(now_ms), wall_ms: 0 }, input, &mut outputs);
+        self.core.now_ms = now_ms;
+        self.core.handle(input);
         let task = |output| if let Output::Log(task) = output { Some(task) } else { None };
-        outputs.into_iter().filter_map(task).collect()
+        self.core.outputs.drain(..).filter_map(task).collect()
     }
 
     fn has_own_tree(&self) -> bool {
-        self.tree.read().config() == Some(b"own")
+        self.core.tree.read().config() == Some(b"own")
     }
 }
 
@@ -87,8 +89,8 @@ fn large_tree_is_reloaded_before_read_only_mode_if_the_snapshot_fails() {
         panic!("{tasks:?}")
     };
     learner.handle(60_000, Input::Tick);
-    assert!(!learner.replica.is_read_only());
+    assert!(!learner.core.replica.is_read_only());
     learner.handle(60_000, Input::Truncated { after, tree: Some(Box::new(DataTree::new(0))) });
     learner.handle(120_000, Input::Tick);
-    assert!(learner.replica.is_read_only());
+    assert!(learner.core.replica.is_read_only());
 }

@@ -1,47 +1,21 @@
 //! Tests that watch delivery runs in time slices and slows the core down.
 
-use std::net::{IpAddr, Ipv4Addr};
-
 use bytes::BytesMut;
 use jute::OpCode;
 use jute::event::AddWatchMode;
 use jute::request::{AddWatchRequest, ReadRequest};
 use replica::shard::{Limits, Micros};
-use replica::{Changes, Client, ConnectionId, Input, Lag, SessionId, ShardId, ShardOutput};
-use shell::{ShardDriver, Stream};
+use replica::{Changes, ConnectionId, Input, Lag, ShardOutput};
+use shell::Stream;
 use testkit::frames;
-use tree::{DataTree, SharedTree};
 use zab::Zxid;
 
-const NOW: Micros = Micros(0);
-
-struct Fixture {
-    driver: ShardDriver,
-    tree: SharedTree,
-    zxid: i64,
-}
+use crate::fixture::{Fixture, NOW};
 
 impl Fixture {
-    fn new() -> Self {
-        Self::with(Limits::default())
-    }
-
-    fn with(limits: Limits) -> Self {
-        let tree = SharedTree::new(DataTree::new(0));
-        let mut driver = ShardDriver::new(ShardId(0), limits, None, tree.clone());
-        driver.on_core(NOW, [ShardOutput::Serving { generation: 0 }]);
-        Self { driver, tree, zxid: 0 }
-    }
-
     /// Connects a client with recursive watches on `paths`.
     fn watcher(&mut self, paths: &[&str]) -> ConnectionId {
-        let connection = self.driver.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        self.driver.receive(NOW, connection, &mut frames::connect()).unwrap();
-        let client = Client { shard: ShardId(0), connection };
-        let session = SessionId(5 + connection.0.cast_signed());
-        let established =
-            ShardOutput::Established { client, session, timeout_ms: 1000, password: [0; 16] };
-        self.driver.on_core(NOW, [established]);
+        let connection = self.connect();
         let (mut bytes, mode) = (BytesMut::new(), AddWatchMode::PersistentRecursive.code());
         for path in paths {
             let watch = AddWatchRequest { path: (*path).into(), mode };
@@ -52,20 +26,15 @@ impl Fixture {
     }
 
     /// Applies `count` changes to `path`. Returns the core's output for them.
-    fn change(&mut self, path: &str, count: usize) -> Vec<ShardOutput> {
-        let change = |_| {
-            self.zxid += 1;
-            let mut changes = frames::change_root(&mut self.tree.write(), self.zxid);
-            changes[0].path = path.into();
-            ShardOutput::Applied { zxid: Zxid(self.zxid), changes: Changes::take(&mut changes) }
-        };
-        (0..count).map(change).collect()
+    fn changes(&self, path: &str, count: usize) -> Vec<ShardOutput> {
+        let last = self.tree.read().last_zxid();
+        (last + 1..).take(count).map(|zxid| self.change(path, zxid)).collect()
     }
 
     /// Applies and delivers `count` changes separately, so that the shard can read after each.
     fn change_one_by_one(&mut self, path: &str, count: usize) {
         for _ in 0..count {
-            let outputs = self.change(path, 1);
+            let outputs = self.changes(path, 1);
             self.driver.on_core(NOW, outputs);
         }
     }
@@ -105,7 +74,7 @@ fn watch_delivery_is_time_sliced_while_the_core_waits() {
 fn lagging_shard_pauses_the_core() {
     let mut fixture = Fixture::with(Limits { slice_cost_max: 2, ..Limits::default() });
     fixture.watcher(&["/"]);
-    let lags = Vec::from_iter(fixture.change("/a", 4).into_iter().map(|outputs| {
+    let lags = Vec::from_iter(fixture.changes("/a", 4).into_iter().map(|outputs| {
         fixture.driver.on_core(NOW, [outputs]);
         fixture.reported_lag()
     }));
@@ -118,7 +87,7 @@ fn core_waits_for_blocked_readers_at_most_half_of_the_time() {
     let mut reader = Stream::new(fixture.watcher(&["/"]), BytesMut::new());
     // Returns whether the core resumes before the reader has had its time slice, which takes 10 µs.
     let mut resumes_first = |at_us| {
-        let outputs = fixture.change("/a", 2);
+        let outputs = fixture.changes("/a", 2);
         fixture.driver.on_core(Micros(at_us), outputs);
         let read = ReadRequest { path: "/".into(), watch: false };
         frames::push_request(2, OpCode::Exists, &read, &mut reader.input);
@@ -141,16 +110,9 @@ fn core_waits_for_blocked_readers_at_most_half_of_the_time() {
 fn core_waiting_for_a_reader() -> (Fixture, ConnectionId) {
     let mut fixture = Fixture::with(Limits { slice_cost_max: 1, ..Limits::default() });
     let reader = fixture.watcher(&["/"]);
-    let outputs = fixture.change("/a", 2);
+    let outputs = fixture.changes("/a", 2);
     fixture.driver.on_core(NOW, outputs);
-    let mut read = BytesMut::new();
-    frames::push_request(
-        2,
-        OpCode::Exists,
-        &ReadRequest { path: "/".into(), watch: false },
-        &mut read,
-    );
-    fixture.driver.receive(NOW, reader, &mut read).unwrap();
+    fixture.request(reader, 2, OpCode::Exists, &ReadRequest { path: "/".into(), watch: false });
     fixture.driver.resume(NOW);
     assert!(!fixture.driver.wants_to_resume());
     (fixture, reader)
@@ -205,7 +167,7 @@ fn unsent_events_are_bounded_as_they_are_produced() {
 fn nested_recursive_watches_are_each_charged_for_one_event() {
     let mut fixture = Fixture::with(Limits { slice_cost_max: 8, ..Limits::default() });
     fixture.watcher(&["/", "/a", "/a/b", "/a/b/c"]);
-    let (before, outputs) = (fixture.driver.sent(), fixture.change("/a/b/c", 5));
+    let (before, outputs) = (fixture.driver.sent(), fixture.changes("/a/b/c", 5));
     fixture.driver.on_core(NOW, outputs);
     assert_eq!(fixture.driver.sent() - before, 2);
 }

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod fixture;
+
 mod costly_watchers;
 mod ensemble_id_check;
 mod known_members;

@@ -1,47 +1,19 @@
 //! Tests a shard that is behind the tree: which connections lag, and which resume when it catches
 //! up.
 
-use std::net::{IpAddr, Ipv4Addr};
-
 use bytes::BytesMut;
 use jute::OpCode;
 use jute::request::{DeleteRequest, ReadRequest, xid};
-use replica::shard::{Limits, Load, Micros, Received};
-use replica::{Changes, Client, ConnectionId, SessionId, ShardId, ShardOutput};
-use shell::ShardDriver;
+use replica::ConnectionId;
+use replica::shard::{Limits, Load, Received};
 use testkit::frames;
-use tree::{DataTree, SharedTree};
-use zab::Zxid;
 
-const NOW: Micros = Micros(0);
-
-struct Fixture {
-    driver: ShardDriver,
-    tree: SharedTree,
-}
+use crate::fixture::{Fixture, NOW};
 
 impl Fixture {
-    fn new() -> Self {
-        Self::with(Limits::default())
-    }
-
-    fn with(limits: Limits) -> Self {
-        let tree = SharedTree::new(DataTree::new(0));
-        let mut driver = ShardDriver::new(ShardId(0), limits, None, tree.clone());
-        driver.on_core(NOW, [ShardOutput::Serving { generation: 0 }]);
-        Self { driver, tree }
-    }
-
-    /// Connects a client and establishes its session.
+    /// Connects a client, which reads the response to its handshake.
     fn client(&mut self) -> ConnectionId {
-        let connection = self.driver.open(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let mut frame = frames::connect();
-        assert_eq!(self.driver.receive(NOW, connection, &mut frame).unwrap(), Received::Blocked);
-        let client = Client { shard: ShardId(0), connection };
-        let session = SessionId(5 + connection.0.cast_signed());
-        let established =
-            ShardOutput::Established { client, session, timeout_ms: 1000, password: [0; 16] };
-        self.driver.on_core(NOW, [established]);
+        let connection = self.connect();
         assert_eq!(self.sent_xids(connection), [0], "the handshake");
         drop(self.driver.take_woken());
         connection
@@ -49,38 +21,21 @@ impl Fixture {
 
     /// Sends `exists` with a watch. Returns the result and the input that was not consumed.
     fn exists(&mut self, connection: ConnectionId, xid: i32, path: &str) -> (Received, BytesMut) {
-        let mut bytes = BytesMut::new();
-        encode_exists(xid, path, &mut bytes);
-        (self.driver.receive(NOW, connection, &mut bytes).unwrap(), bytes)
-    }
-
-    /// Changes the root. Returns the core's output for that change.
-    fn change(&mut self, zxid: i64) -> ShardOutput {
-        let mut changes = frames::change_root(&mut self.tree.write(), zxid);
-        ShardOutput::Applied { zxid: Zxid(zxid), changes: Changes::take(&mut changes) }
+        self.request(
+            connection,
+            xid,
+            OpCode::Exists,
+            &ReadRequest { path: path.into(), watch: true },
+        )
     }
 
     /// Returns the xids of the frames sent to a connection.
     fn sent_xids(&mut self, connection: ConnectionId) -> Vec<i32> {
         let mut output = BytesMut::new();
-        assert!(
-            !self
-                .driver
-                .flush(Micros(0), connection, frames::socket(&mut output))
-                .unwrap()
-                .is_closing
-        );
-        xids(output)
+        let status = self.driver.flush(NOW, connection, frames::socket(&mut output)).unwrap();
+        assert!(!status.is_closing);
+        frames::decode_replies(output).iter().map(|(header, _)| header.xid).collect()
     }
-}
-
-/// Appends an `exists` request that sets a watch.
-fn encode_exists(xid: i32, path: &str, out: &mut BytesMut) {
-    frames::push_request(xid, OpCode::Exists, &ReadRequest { path: path.into(), watch: true }, out);
-}
-
-fn xids(output: BytesMut) -> Vec<i32> {
-    frames::decode_replies(output).iter().map(|(header, _)| header.xid).collect()
 }
 
 #[test]
@@ -89,7 +44,7 @@ fn connection_lags_until_the_shard_catches_up_with_the_tree() {
     let (watcher, reader) = (fixture.client(), fixture.client());
     assert_eq!(fixture.exists(watcher, 1, "/").0, Received::All);
     assert_eq!(fixture.exists(watcher, 2, "/other").0, Received::All);
-    let (first, second) = (fixture.change(6), fixture.change(7));
+    let (first, second) = (fixture.change("/", 6), fixture.change("/", 7));
     let (received, mut bytes) = fixture.exists(reader, 3, "/");
     assert_eq!((received, fixture.sent_xids(reader)), (Received::Blocked, vec![]));
     // Processing only the first change does not make the tree readable.
@@ -126,7 +81,7 @@ fn lagging_connection_gets_a_heartbeat_every_sixth_of_its_timeout() {
     let (reader, idle) = (fixture.client(), fixture.client());
     let watcher = fixture.client();
     fixture.exists(watcher, 1, "/");
-    fixture.change(6);
+    fixture.change("/", 6);
     assert_eq!(fixture.exists(reader, 1, "/").0, Received::Blocked);
     let heartbeats = [(); 8].map(|()| {
         drop(fixture.driver.on_timer());
@@ -144,14 +99,13 @@ fn lagging_connection_gets_a_heartbeat_every_sixth_of_its_timeout() {
 #[test]
 fn delayed_write_gets_heartbeats_only_while_the_core_progresses() {
     let mut fixture = Fixture::new();
-    let (writer, mut bytes) = (fixture.client(), BytesMut::new());
+    let writer = fixture.client();
     let delete = DeleteRequest { path: "/a".into(), version: -1 };
-    frames::push_request(1, OpCode::Delete, &delete, &mut bytes);
-    fixture.driver.receive(NOW, writer, &mut bytes).unwrap();
+    fixture.request(writer, 1, OpCode::Delete, &delete);
     (0..10).for_each(|_| drop(fixture.driver.on_timer()));
     assert_eq!(fixture.sent_xids(writer), []);
     for zxid in 1..=2 {
-        let change = fixture.change(zxid);
+        let change = fixture.change("/", zxid);
         fixture.driver.on_core(NOW, [change]);
         drop(fixture.driver.on_timer());
     }
@@ -164,17 +118,11 @@ fn throttled_session_stays_alive_while_the_tree_is_unreadable() {
     let mut fixture = Fixture::with(Limits { pending_per_connection, ..Limits::default() });
     let (writer, silent) = (fixture.client(), fixture.client());
     fixture.exists(silent, 1, "/");
-    let mut bytes = BytesMut::new();
-    frames::push_request(
-        1,
-        OpCode::Delete,
-        &DeleteRequest { path: "/a".into(), version: -1 },
-        &mut bytes,
-    );
-    assert_eq!(fixture.driver.receive(NOW, writer, &mut bytes).unwrap(), Received::Blocked);
+    let delete = DeleteRequest { path: "/a".into(), version: -1 };
+    assert_eq!(fixture.request(writer, 1, OpCode::Delete, &delete).0, Received::Blocked);
     drop(fixture.driver.on_timer());
     assert!(fixture.driver.on_timer().is_none(), "a stuck disk must not keep a session alive");
-    fixture.change(6);
+    fixture.change("/", 6);
     for _ in 0..3 {
         assert!(fixture.driver.on_timer().is_some());
     }
@@ -186,7 +134,7 @@ fn connection_closed_while_lagging_is_not_woken() {
     let mut fixture = Fixture::new();
     let (watcher, reader) = (fixture.client(), fixture.client());
     assert_eq!(fixture.exists(watcher, 1, "/").0, Received::All);
-    let change = fixture.change(6);
+    let change = fixture.change("/", 6);
     assert_eq!(fixture.exists(reader, 3, "/").0, Received::Blocked);
     fixture.driver.closed(reader);
     fixture.driver.on_core(NOW, [change]);

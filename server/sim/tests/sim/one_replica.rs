@@ -1,6 +1,9 @@
 //! Minimal regression tests that drive a single replica step by step.
 
-use std::collections::VecDeque;
+#[allow(dead_code, reason = "other tests use the rest")]
+#[path = "../../../replica/tests/replica/replica_fixture.rs"]
+mod replica_fixture;
+
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -9,27 +12,16 @@ use jute::data::{Acl, CreateMode};
 use jute::request::{CreateRequest, GivenAcl, SetDataRequest};
 use jute::{ErrorCode, OpCode};
 use replica::{
-    Client, Config, Connect, ConnectionId, Input, LogTask, Mode, Now, Order, Outcome, Output,
-    PeerMessage, PeerTask, Recovered, Replica, Report, Request, SessionId, ShardId, ShardOutput,
+    Client, Connect, ConnectionId, Input, Mode, Order, Outcome, Output, PeerMessage, PeerTask,
+    Report, Request, SessionId, ShardId, ShardOutput,
 };
 use tree::snapshot::{FeedStatus, Progress, TreeReader, TreeWriter};
-use tree::{DataTree, SharedTree, TxnResult};
-use zab::{
-    Configuration, Configurations, Ensemble, Epoch, FixedMembership, Joiners, LinkId, Membership,
-    Message, Millis, Notification, ServerId, ServerState, Vote, Zxid,
-};
+use tree::{DataTree, TxnResult};
+use zab::{Epoch, LinkId, Membership, Message, Notification, ServerId, ServerState, Vote, Zxid};
 
-struct Server {
-    replica: Replica,
-    tree: SharedTree,
-    now_ms: u64,
-    /// Whether storage completions are withheld until `release`.
-    is_disk_stalled: bool,
-    waiting: VecDeque<Input>,
-    outputs: Vec<Output>,
-}
+use self::replica_fixture::{Core, config};
 
-impl Server {
+impl Core {
     /// Creates server 1 in an ensemble of `voters` voters.
     fn new(voters: u64) -> Self {
         Self::of((1..=voters).map(|id| (ServerId(id), Membership::Voter)))
@@ -58,58 +50,12 @@ impl Server {
 
     /// Creates server 1 in an ensemble of `members`.
     fn of(members: impl IntoIterator<Item = (ServerId, Membership)>) -> Self {
-        let config = Config {
-            zab: zab::Config {
-                id: ServerId(1),
-                configured_ids: std::collections::BTreeSet::new(),
-                configurations: Configurations::new(Configuration::fixed(Ensemble::new(members))),
-                codec: &FixedMembership,
-                joiners: Joiners::Refused,
-                tick_ms: 100,
-                init_limit_ticks: 1000,
-                sync_limit_ticks: 1000,
-                finalize_wait_ms: 50,
-                failure_timeout_ms: 0,
-                capabilities: zab::Capabilities::NONE,
-                history_bytes_max: 1 << 20,
-                epoch_length_max: zab::EPOCH_LENGTH_MAX,
-            },
-            mode: Mode::Ensemble,
-            reconfig: None,
-            session_timeout_ms_min: 1_000,
-            session_timeout_ms_max: 10_000,
-            superuser: None,
-            sessions_max: 1_000_000,
-            request_bytes_max: 1 << 25,
-            chunk_operations: 1 << 30,
-            proposed_bytes_max: 1 << 20,
-            snapshot_txns: 1000,
-            snapshot_bytes: u64::MAX,
-            snapshot_gap_ms_min: 0,
-            features: replica::Features::default(),
-        };
-        let tree = SharedTree::new(DataTree::new(0));
-        let history = zab::Recovered { trusted: true, ..zab::Recovered::default() };
-        let recovered = Recovered {
-            history,
-            tree: tree.clone(),
-            replayed_txns: 0,
-            replayed_bytes: 0,
-            started_ms: 0,
-        };
-        let mut outputs = Vec::new();
-        let replica = Replica::new(config, recovered, now(0), &mut outputs);
-        let mut server = Self {
-            replica,
-            tree,
-            now_ms: 0,
-            is_disk_stalled: false,
-            waiting: VecDeque::new(),
-            outputs: Vec::new(),
-        };
-        server.execute(outputs);
-        server.release();
-        server
+        let mut config = config(&Vec::from_iter(members), Mode::Ensemble);
+        config.zab.tick_ms = 100;
+        config.zab.init_limit_ticks = 1000;
+        config.zab.sync_limit_ticks = 1000;
+        config.zab.history_bytes_max = 1 << 20;
+        Self::start(config)
     }
 
     /// Creates server 1, serving as a follower of server 3 in epoch 2.
@@ -217,40 +163,6 @@ impl Server {
         self.handle(Input::Message { link, message: PeerMessage::Zab(message) });
     }
 
-    fn handle(&mut self, input: Input) {
-        let mut outputs = Vec::new();
-        self.replica.handle(now(self.now_ms), input, &mut outputs);
-        self.execute(outputs);
-        if !self.is_disk_stalled {
-            self.release();
-        }
-    }
-
-    fn execute(&mut self, outputs: Vec<Output>) {
-        for output in outputs {
-            match output {
-                Output::Log(LogTask::Append { append, .. }) => {
-                    self.waiting.push_back(Input::Durable { append })
-                }
-                Output::Log(LogTask::SaveEpochs { epochs }) => {
-                    self.waiting.push_back(Input::EpochsSaved { epochs });
-                }
-                Output::Log(LogTask::InstallSnapshot { zxid, .. }) => {
-                    self.waiting.push_back(Input::SnapshotInstalled { zxid });
-                }
-                other => self.outputs.push(other),
-            }
-        }
-    }
-
-    /// Completes all pending storage tasks.
-    fn release(&mut self) {
-        self.is_disk_stalled = false;
-        while let Some(input) = self.waiting.pop_front() {
-            self.handle(input);
-        }
-    }
-
     /// Connects a client to a session, or to a new one if `session` is 0.
     fn connect(&mut self, client: Client, session: SessionId) {
         let password = jute::password::session_password(session.0);
@@ -286,10 +198,6 @@ impl Server {
             })
             .collect()
     }
-}
-
-fn now(ms: u64) -> Now {
-    Now { monotonic: Millis(ms), wall_ms: 1_700_000_000_000 + ms.cast_signed() }
 }
 
 fn client(connection: u64) -> Client {
@@ -356,7 +264,7 @@ fn tree_as_of(zxid: Zxid) -> Box<DataTree> {
 /// The old connection of a moved session cannot close it, and the session still expires normally.
 #[test]
 fn session_still_expires_after_a_rejected_close() {
-    let (mut leader, link) = Server::with_observer();
+    let (mut leader, link) = Core::with_observer();
     leader.connect(client(1), SessionId(0));
     let session = leader.session_of(client(1));
     let message = PeerMessage::Revalidate { session, timeout_ms: 1_000, condition: None };
@@ -386,7 +294,7 @@ fn session_still_expires_after_a_rejected_close() {
 /// back.
 #[test]
 fn late_reply_does_not_move_the_session_back() {
-    let (mut leader, link) = Server::with_observer();
+    let (mut leader, link) = Core::with_observer();
     leader.connect(client(1), SessionId(0));
     let session = leader.session_of(client(1));
     leader.is_disk_stalled = true;
@@ -414,7 +322,7 @@ fn late_reply_does_not_move_the_session_back() {
 /// client moves between them, before the leader has applied the session.
 #[test]
 fn session_committed_before_the_leader_logged_it_can_move() {
-    let (mut leader, [first, second]) = Server::leading();
+    let (mut leader, [first, second]) = Core::leading();
     leader.is_disk_stalled = true;
     let session = SessionId(0x0200_0000_0000_0001);
     let body = Bytes::copy_from_slice(&1_000_i32.to_be_bytes());
@@ -442,7 +350,7 @@ fn session_committed_before_the_leader_logged_it_can_move() {
 /// must still report the session as active.
 #[test]
 fn learner_reports_sessions_that_it_has_not_applied_yet() {
-    let (mut learner, link) = Server::following();
+    let (mut learner, link) = Core::following();
     let session = SessionId(0x0300_0000_0000_0001);
     learner.connect(client(9), session);
     let message =
@@ -467,7 +375,7 @@ fn learner_reports_sessions_that_it_has_not_applied_yet() {
 /// that is still in flight through another server.
 #[test]
 fn request_is_not_answered_by_an_older_one_with_the_same_xid() {
-    let (mut learner, link) = Server::following();
+    let (mut learner, link) = Core::following();
     let session = SessionId(0x0300_0000_0000_0001);
     // The earlier request with xid 1, sent through another server, is proposed but not committed.
     let old = Zxid::new(Epoch(2), 1);
@@ -503,7 +411,7 @@ fn request_is_not_answered_by_an_older_one_with_the_same_xid() {
 /// commit.
 #[test]
 fn learner_does_not_forward_malformed_requests() {
-    let (mut server, link) = Server::following();
+    let (mut server, link) = Core::following();
     let session = SessionId(0x0300_0000_0000_0001);
     let whole = create(session, 1, "/a");
     let (here, mut sent) = (client(1), 0);
@@ -540,7 +448,7 @@ fn learner_does_not_forward_malformed_requests() {
 
 #[test]
 fn second_snapshot_may_arrive_while_the_first_is_being_written() {
-    let mut learner = Server::new(3);
+    let mut learner = Core::new(3);
     let link = learner.dial_leader();
     learner.receive(
         link,

@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use jute::data::Acl;
 use jute::request::ReadRequest;
 use jute::{ErrorCode, OpCode};
+use testkit::raw_client::http_text;
 use testkit::wait::InTime as _;
 
 use super::session::{Session, all_for};
@@ -106,9 +107,7 @@ fn only_the_superuser_sheds_connections() {
     let server = Server::start("");
     let mut sessions = [(); 4].map(|()| Session::anonymous(&server));
     let shed = |login: &str, body: &str| {
-        let (request, length) = ("POST /commands/shed_connections HTTP/1.0", body.len());
-        let request = format!("{request}\r\n{login}Content-Length: {length}\r\n\r\n{body}");
-        exchange(server.http_port, request.as_bytes())
+        http_text(server.http_address(), "POST /commands/shed_connections", login, body).unwrap()
     };
     let (login, half) = (format!("Authorization: digest {SUPERUSER}\r\n"), r#"{"percentage":50}"#);
     assert_eq!(&shed("", half)[9..12], "401");

@@ -1,12 +1,11 @@
 //! A snapshot and the transactions after it reproduce the tree, also across servers.
 
-use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use backup::source::{Error, Event, Login, Position, Settings, SourceServers, Transactions};
 use client::{Acl, Client, Config, CreateMode};
 use jute::txn::decode_log_payload;
-use testkit::free_port;
+use testkit::launcher::voters;
 use tree::{ApplyMode, DataTree};
 use zab_server::core_loop::wall_ms;
 
@@ -172,12 +171,7 @@ async fn streams_are_limited_and_end_when_the_server_stops() {
 /// Starts three voters, and waits until all have the ensemble id. Returns the leader last.
 async fn start_ensemble() -> Vec<Server> {
     // The followers of a paused leader must stay without a leader until it is killed.
-    let mut lines =
-        "tickTime=2000\ninitLimit=30\nsyncLimit=30\nzab.failureTimeoutMs=0\n".to_owned();
-    for id in 1..=3 {
-        let [quorum, election] = [(); 2].map(|()| free_port(Ipv4Addr::LOCALHOST));
-        lines += &format!("server.{id}=127.0.0.1:{quorum}:{election}\n");
-    }
+    let lines = voters(3) + "tickTime=2000\ninitLimit=30\nsyncLimit=30\nzab.failureTimeoutMs=0\n";
     let spawn = |id| Server::spawn(tempfile::tempdir().unwrap(), &lines, &[("ZAB_MYID", id)]);
     let mut servers = Vec::from(["1", "2", "3"].map(spawn));
     let start = Instant::now();

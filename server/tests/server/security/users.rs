@@ -1,10 +1,8 @@
 //! Tests stored users with their chroots, and `enforce.auth`.
 
-use std::net::Ipv4Addr;
-
 use jute::ErrorCode;
 use jute::data::Acl;
-use testkit::free_port;
+use testkit::launcher::{voters, write_id};
 
 use super::session::{Session, all_for};
 use crate::server::Server;
@@ -92,11 +90,8 @@ fn new_password_loses_the_digest_entries_of_the_old_one_but_not_those_of_auth() 
 /// Starts the first of `members` servers.
 fn start_member(members: u64, lines: &str) -> Server {
     let directory = tempfile::tempdir().unwrap();
-    std::fs::create_dir(directory.path().join("data")).unwrap();
-    std::fs::write(directory.path().join("data/myid"), "1").unwrap();
-    let port = || free_port(Ipv4Addr::LOCALHOST);
-    let member = |id| format!("server.{id}=127.0.0.1:{}:{}\n", port(), port());
-    let lines = (1..=members).map(member).collect::<String>()
+    write_id(&directory.path().join("data"), 1).unwrap();
+    let lines = voters(members)
         + "tickTime=200\ninitLimit=50\nsyncLimit=50\nminSessionTimeout=60000\n\
            maxSessionTimeout=60000\nstandaloneEnabled=false\n\
            enforce.auth.enabled=true\nenforce.auth.schemes=digest\n"

@@ -1,8 +1,9 @@
 //! Tests the conditions under which the AdminServer runs `snapshot` and `restore`.
 
 use jute::data::Acl;
+use testkit::raw_client::{http, http_get};
 
-use super::harness::{http_get, peer_address};
+use super::harness::peer_address;
 use crate::security::session::{Session, all_for};
 use crate::server::{SUPERUSER, Server};
 
@@ -17,9 +18,8 @@ fn start(id: &str, lines: &str) -> Server {
 
 /// Returns the status and the body of the response.
 fn send(server: &Server, request: &str, credentials: &str, body: &[u8]) -> (u16, Vec<u8>) {
-    let address = ([127, 0, 0, 1], server.http_port).into();
     let header = format!("Authorization: {credentials}\r\n");
-    let (head, body) = testkit::raw_client::http(address, request, &header, body).unwrap();
+    let (head, body) = http(server.http_address(), request, &header, body).unwrap();
     (head[9..12].parse().unwrap(), body)
 }
 
@@ -49,7 +49,7 @@ fn status_page_leaves_the_routes_of_a_shared_port_to_the_admin_server() {
     let (page, list) = ("status-page.js", "/server_stats");
     for (base, at_root) in [("/commands", page), ("", list)] {
         let server = start("1", &format!("admin.commandURL={base}/"));
-        let get = |path: &str| http_get(&format!("127.0.0.1:{}", server.http_port), path).unwrap();
+        let get = |path: &str| http_get(server.http_address(), path).unwrap();
         assert!(get("/").contains(at_root), "{}", get("/"));
         assert!(get(&format!("{base}/")).contains(list));
         assert!(get(&format!("{base}/ruok")).contains(r#""command" : "ruok""#));

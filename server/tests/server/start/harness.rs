@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
+use testkit::launcher::write_id;
 pub(crate) use testkit::namespace::enter_network_namespace;
 use testkit::namespace::is_in_namespace;
 pub(crate) use testkit::process::TIMEOUT as WAIT_TIMEOUT;
@@ -84,7 +85,7 @@ impl Server {
         let directory = home.join(name);
         fs::create_dir_all(&directory).unwrap();
         if let Some(id) = id {
-            fs::write(directory.join("myid"), id.to_string()).unwrap();
+            write_id(&directory, id).unwrap();
         }
         let file = home.join(format!("{name}.cfg"));
         let ports = if is_in_namespace() { "" } else { NO_DEFAULT_PORTS };
@@ -134,7 +135,7 @@ pub(crate) fn exchange(address: &str, words: &str) -> Option<String> {
 }
 
 pub(crate) fn http_get(address: &str, path: &str) -> Option<String> {
-    exchange(address, &format!("GET {path} HTTP/1.1\r\nHost: zab\r\nConnection: close\r\n\r\n"))
+    raw_client::http_get(resolve(address), path).ok()
 }
 
 /// Returns the configuration of three servers on one host.

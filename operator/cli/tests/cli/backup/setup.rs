@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::process::Process;
-use testkit::raw_client::exchange;
+use testkit::raw_client::http;
 use testkit::wait::poll_for;
 
 use crate::command::{Outcome, run, zab};
@@ -137,9 +137,9 @@ impl Archiver {
     /// Returns the body of an endpoint.
     pub(super) fn get(&self, path: &str) -> Result<String, String> {
         let address = self.address.parse().expect("the address is valid");
-        let response = exchange(address, &format!("GET {path} HTTP/1.0\r\n\r\n"), DEADLINE);
-        let response = response.map_err(|error| format!("{error:#}\n{}", self.log()))?;
-        Ok(response.split_once("\r\n\r\n").ok_or("the response has no body")?.1.to_owned())
+        let response = http(address, &format!("GET {path}"), "", &[]);
+        let (_, body) = response.map_err(|error| format!("{error:#}\n{}", self.log()))?;
+        Ok(String::from_utf8(body).expect("the body is text"))
     }
 
     pub(super) fn log(&self) -> String {

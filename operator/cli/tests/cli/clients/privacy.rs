@@ -47,12 +47,11 @@ fn caller_sees_only_the_paths_that_it_may_list() {
     assert!(as_superuser(&server, &["history", "-r", "/"]).success().contains("/gone/heron"));
 
     let address = server.address.parse().unwrap();
-    let request = format!("GET {} HTTP/1.1\r\n\r\n", api::top::TOP_PATH);
     block_on(async {
         let owner = connect(&server.address, "owner").await;
         create(&owner, "/team/heron/lock", CreateMode::Ephemeral).await;
         owner.exists("/gone/heron", Watch::No).await.unwrap();
-        let report = testkit::raw_client::exchange(address, &request, super::WAIT).unwrap();
+        let report = testkit::raw_client::http_get(address, api::top::TOP_PATH).unwrap();
         assert!(report.contains("/team/*") && !report.contains("/team/heron"), "{report}");
         assert!(!report.contains(r#""exists","path":"/gone/heron""#), "{report}");
     });

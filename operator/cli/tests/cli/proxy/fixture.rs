@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tempfile::TempDir;
 use testkit::process::{self, Process, TIMEOUT};
-use testkit::raw_client::{RawClient, exchange};
+use testkit::raw_client::{RawClient, http_get, http_text};
 use testkit::wait::poll_for;
 
 use crate::server::Server;
@@ -41,7 +41,7 @@ impl Proxy {
     }
 
     pub(super) fn get(&self, path: &str) -> String {
-        exchange(self.http, &format!("GET {path} HTTP/1.0\r\n\r\n"), TIMEOUT).unwrap()
+        http_get(self.http, path).unwrap()
     }
 
     pub(super) fn metric(&self, name: &str) -> u64 {
@@ -73,10 +73,8 @@ pub(super) fn superuser() -> String {
 /// Makes a server give up at most `count` clients, with the request that `zab rebalance` sends. If
 /// it has fewer, a session that returns at once may be moved twice.
 pub(super) fn shed(server: &Server, count: usize) {
-    let request = format!(
-        "GET {}?count={count} HTTP/1.1\r\nAuthorization: Basic c3VwZXI6c2VjcmV0\r\n\r\n",
-        api::top::SHED_PATH
-    );
-    let response = exchange(server.address.parse().unwrap(), &request, TIMEOUT).unwrap();
+    let request = format!("GET {}?count={count}", api::top::SHED_PATH);
+    let login = "Authorization: Basic c3VwZXI6c2VjcmV0\r\n";
+    let response = http_text(server.address.parse().unwrap(), &request, login, "").unwrap();
     assert!(response.contains(" 200 "), "{response}");
 }
