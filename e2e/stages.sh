@@ -376,11 +376,11 @@ stage_chart() { # lint and render the Helm chart, upgrade it from each release, 
 }
 stage_interop_short() { # a mixed ensemble with Apache ZooKeeper, its data files, its Java client and kazoo
   local tests=(
-    java_ensemble::one_java_and_two_zab_servers_form_an_ensemble
-    data_directories::directory_created_by_java_works_with_both_servers
-    protocol_conformance::responses_match_apache_zookeeper
-    client_tls::java_client_gets_the_same_x509_id_from_both_servers
-    kazoo::smoke_test_passes_on_an_ensemble_that_loses_its_leader
+    apache::java_ensemble::one_java_and_two_zab_servers_form_an_ensemble
+    moving::data_directories::directory_created_by_java_works_with_both_servers
+    apache::protocol_conformance::responses_match_apache_zookeeper
+    security::client_tls::java_client_gets_the_same_x509_id_from_both_servers
+    clients::kazoo::smoke_test_passes_on_an_ensemble_that_loses_its_leader
   )
   passes=${#tests[@]} run_test interop --test-threads=2 --exact "${tests[@]}"
 }

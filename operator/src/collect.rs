@@ -41,12 +41,12 @@ use planner::plan::bootstrap::from_backup::needs_job;
 use planner::plan::tls::tls_stages::needs_certificates;
 use serde_json::{Value, json};
 
-use crate::api_server::with_timeout;
-use crate::certificate_check::value;
-use crate::certificates;
 use crate::error::observe_error;
-use crate::password;
-use crate::scrape::scrape;
+use crate::kubernetes::api_server::with_timeout;
+use crate::pki::certificate_check::value;
+use crate::pki::certificates;
+use crate::servers::password;
+use crate::servers::scrape::scrape;
 
 /// Reads all objects and server reports of the ensemble.
 pub async fn collect(client: &Client, desired: &Desired, recorded: ZabClusterStatus) -> Inventory {

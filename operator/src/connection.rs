@@ -20,12 +20,12 @@ use planner::users::status::event;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 
-use crate::api_server::{accept, with_timeout};
-use crate::certificate_check::value;
 use crate::events::{EventRecorder, EventTarget};
 use crate::execute::{Writer, execute};
-use crate::trust_store;
-use crate::write_window::WriteWindow;
+use crate::kubernetes::api_server::{accept, with_timeout};
+use crate::pki::certificate_check::value;
+use crate::pki::trust_store;
+use crate::runtime::write_window::WriteWindow;
 
 /// The key of the PKCS12 trust store.
 const TRUST_STORE_KEY: &str = "truststore.p12";
@@ -191,7 +191,7 @@ pub async fn write_addresses(
     cluster: &ZabCluster,
     steps: Vec<Step>,
 ) -> Vec<Step> {
-    let mut outcome = execute(writer, steps).await;
+    let mut outcome = execute(writer, steps).await.outcome;
     let failure = outcome.failed.iter().find(|failure| failure.kind.is_error());
     if let Some((failure, status)) = failure.zip(cluster.status.as_ref()) {
         let window = WriteWindow { guard: writer.guard, observed_at: writer.observed_at };

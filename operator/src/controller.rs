@@ -24,14 +24,13 @@ use planner::names;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Instrument, error, info, info_span, warn};
 
-use crate::api_server::{self, with_timeout};
 use crate::backups;
-use crate::definition;
-use crate::deletion_policy::DeletionPolicy;
 use crate::error::Error;
 use crate::events::EventRecorder;
 use crate::http::{self, Endpoints};
-use crate::inventory_cache::{InventoryCache, Key};
+use crate::kubernetes::api_server::{self, with_timeout};
+use crate::kubernetes::definition;
+use crate::kubernetes::deletion_policy::DeletionPolicy;
 use crate::lease::{Election, Guard};
 use crate::lost_servers::LostServers;
 use crate::metrics::Metrics;
@@ -42,10 +41,11 @@ use crate::pools::report_missing_ensemble;
 use crate::reconcile::{
     ActiveReconciles, Context, forget, note_result, reconcile, report_unreadable,
 };
-use crate::reconcile_limiter::{ReconcileLimiter, backoff};
-use crate::secondary::manages;
+use crate::runtime::inventory_cache::{InventoryCache, Key};
+use crate::runtime::reconcile_limiter::{ReconcileLimiter, backoff};
+use crate::runtime::secondary::manages;
+use crate::runtime::watches::{self, Reconciler, Related, Scope, Watched};
 use crate::users;
-use crate::watches::{self, Reconciler, Related, Scope, Watched};
 
 /// The time after which a reconcile is aborted. Each of its requests times out within seconds.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -17,7 +17,7 @@ use planner::events::{Event, EventType};
 use planner::names;
 use tracing::{info, warn};
 
-use crate::api_server::with_timeout;
+use crate::kubernetes::api_server::with_timeout;
 
 /// The API server's limit on an event's note, in bytes.
 const NOTE_BYTES_MAX: usize = 1024;

@@ -18,14 +18,15 @@ use planner::plan::step::{Leader, Restart, Step};
 use serde_json::{Value, json};
 use tracing::info;
 
-use crate::api_server::{self, WRITE_TIMEOUT, within};
-use crate::certificates;
 use crate::collect::api;
+use crate::error::{Error, StepError};
+use crate::kubernetes::api_server::{self, WRITE_TIMEOUT, within};
 use crate::lease::Guard;
-use crate::members;
 use crate::metrics::Metrics;
-use crate::password;
-use crate::session::{Credentials, LeaderError};
+use crate::pki::certificates;
+use crate::servers::members;
+use crate::servers::password;
+use crate::servers::session::Credentials;
 
 /// The maximum age of the observations when a step starts. A reconcile normally takes a second or
 /// two. One that hung would otherwise act on servers whose state has changed.
@@ -50,9 +51,19 @@ pub struct Writer<'a> {
     pub observed_at: Instant,
 }
 
+/// The results of [`execute`].
+#[derive(Debug)]
+pub struct Execution {
+    /// The results as plain data, from which the planner derives the status and the events.
+    pub outcome: Outcome,
+    /// The last failure that is not transient, with its source.
+    pub error: Option<Error>,
+}
+
 /// Executes `steps` and returns their results.
-pub async fn execute(writer: &Writer<'_>, steps: Vec<Step>) -> Outcome {
+pub async fn execute(writer: &Writer<'_>, steps: Vec<Step>) -> Execution {
     let mut outcome = Outcome::default();
+    let mut error = None;
     for step in steps {
         if !outcome.allows(&step) {
             continue;
@@ -68,10 +79,16 @@ pub async fn execute(writer: &Writer<'_>, steps: Vec<Step>) -> Outcome {
                 info!(step = %step, "done");
                 outcome.done.push(step);
             }
-            Err((message, kind)) => outcome.failed.push(Failure { step, message, kind }),
+            Err(source) => {
+                let failure = Failure { step, message: source.message.clone(), kind: source.kind };
+                if failure.kind.is_error() {
+                    error = Some(Error::Execute { step: failure.step.to_string(), source });
+                }
+                outcome.failed.push(failure);
+            }
         }
     }
-    outcome
+    Execution { outcome, error }
 }
 
 impl Writer<'_> {
@@ -87,7 +104,7 @@ impl Writer<'_> {
     }
 
     /// Sends the step to the ensemble's leader or to the API server.
-    async fn execute_step(&self, step: &Step) -> Result<(), (String, FailureKind)> {
+    async fn execute_step(&self, step: &Step) -> Result<(), StepError> {
         match step {
             Step::Reconfigure(change) => {
                 let (address, credentials) = self.access(&change.leader).await?;
@@ -122,13 +139,14 @@ impl Writer<'_> {
     async fn while_allowed(
         &self,
         write: impl Future<Output = kube::Result<()>>,
-    ) -> Result<(), (String, FailureKind)> {
-        let cancelled =
-            |detail: &str| Err((format!("cancelled: {detail}"), FailureKind::Transient));
+    ) -> Result<(), StepError> {
+        let cancelled = |detail: &str| {
+            Err(StepError::new(FailureKind::Transient, format!("cancelled: {detail}")))
+        };
         let time_left = IN_FLIGHT_AGE_MAX.saturating_sub(self.observed_at.elapsed());
         tokio::select! {
             biased;
-            result = within(WRITE_TIMEOUT, write) => result.map_err(|it| it.classify()),
+            result = within(WRITE_TIMEOUT, write) => result.map_err(StepError::from),
             () = self.guard.lost() => cancelled("the lease was lost"),
             () = tokio::time::sleep(time_left) => {
                 cancelled("the API server did not respond before the observed state became too old")
@@ -137,7 +155,7 @@ impl Writer<'_> {
     }
 
     /// Returns the address of `leader`, and the credentials for a superuser session with it.
-    async fn access(&self, leader: &Leader) -> Result<(String, Credentials), LeaderError> {
+    async fn access(&self, leader: &Leader) -> Result<(String, Credentials), StepError> {
         let read = Credentials::read(
             self.client,
             self.namespace,

@@ -20,7 +20,7 @@ use kube::{Api, Client};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::api_server::{RequestError, with_timeout};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
 
 /// How long candidates wait after the Lease last changed.
 const DURATION: Duration = Duration::from_secs(15);

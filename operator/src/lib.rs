@@ -12,33 +12,19 @@
 //!
 //! Modules are declared bottom-up: each uses only those above it.
 
-mod compressed;
-
-pub mod api_server;
-pub mod authority;
 pub mod build_info;
-pub mod definition;
-pub mod deletion_policy;
-pub mod events;
-pub mod inventory_cache;
-pub mod metrics;
-pub mod password;
-pub mod reconcile_limiter;
-pub mod trust_store;
+pub mod kubernetes;
 
-pub mod certificate_check;
 pub mod error;
-pub mod scrape;
-pub mod session;
-
-pub mod certificates;
-pub mod members;
-
-pub mod collect;
+pub mod events;
 pub mod lease;
 
-pub mod watches;
-pub mod write_window;
+pub mod pki;
+pub mod runtime;
+pub mod servers;
+
+pub mod collect;
+pub mod metrics;
 
 pub mod execute;
 
@@ -46,7 +32,6 @@ pub mod connection;
 pub mod lost_servers;
 pub mod network_policies;
 pub mod nodes;
-pub mod secondary;
 
 pub mod backups;
 pub mod pools;

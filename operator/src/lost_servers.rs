@@ -24,12 +24,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::api_server::with_timeout;
-use crate::inventory_cache::Key;
+use crate::kubernetes::api_server::with_timeout;
 use crate::lease::Guard;
-use crate::reconcile_limiter::backoff;
-use crate::scrape;
-use crate::write_window::WriteWindow;
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::reconcile_limiter::backoff;
+use crate::runtime::write_window::WriteWindow;
+use crate::servers::scrape;
 
 /// The delay after the first failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -189,7 +189,7 @@ async fn apply(
             Some(Ok(_)) => {
                 info!(namespace, pod, "the leader has lost this server; marked its pod as unready");
             }
-            Some(Err(error)) if error.classify().1 == FailureKind::Refused => {
+            Some(Err(error)) if error.kind() == FailureKind::Refused => {
                 warn!(namespace, pod, %error, "failed to patch pods/status; see rbac.podStatus");
             }
             Some(Err(_)) | None => is_done = false,

@@ -22,11 +22,11 @@ use planner::objects::network_policy::{self, Change};
 use serde_json::json;
 use tracing::{info, warn};
 
-use crate::api_server::{WRITE_TIMEOUT, accept, within};
 use crate::events::{EventRecorder, EventTarget};
-use crate::inventory_cache::Key;
+use crate::kubernetes::api_server::{WRITE_TIMEOUT, accept, within};
 use crate::lease::Guard;
-use crate::watches::{self, Scope};
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::watches::{self, Scope};
 
 /// The policies by namespace and name.
 type Listing = HashMap<String, BTreeMap<String, NetworkPolicy>>;

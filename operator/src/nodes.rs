@@ -21,9 +21,9 @@ use planner::plan::auto_zones;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::api_server::{REQUEST_TIMEOUT, RequestError, with_timeout};
-use crate::inventory_cache::InventoryCache;
-use crate::watches;
+use crate::kubernetes::api_server::{REQUEST_TIMEOUT, RequestError, with_timeout};
+use crate::runtime::inventory_cache::InventoryCache;
+use crate::runtime::watches;
 
 /// How often an operator without the permission tries again. Each attempt is in the audit log.
 const FORBIDDEN_RETRY: Duration = Duration::from_mins(5);

@@ -16,10 +16,10 @@ use planner::outcome::Outcome;
 use serde_json::json;
 use tracing::warn;
 
-use crate::api_server::{WRITE_TIMEOUT, apply_status, untyped, with_timeout, within};
 use crate::events::EventRecorder;
 use crate::execute::{Writer, execute};
-use crate::inventory_cache::Key;
+use crate::kubernetes::api_server::{WRITE_TIMEOUT, apply_status, untyped, with_timeout, within};
+use crate::runtime::inventory_cache::Key;
 
 /// Whether the pools need no step and no status update.
 pub fn are_steady(plan: &Plan, inventory: &Inventory, cluster: &str) -> bool {
@@ -37,7 +37,7 @@ pub async fn reconcile(
     plan: &Plan,
     inventory: &Inventory,
 ) -> Outcome {
-    let outcome = execute(writer, plan.steps.clone()).await;
+    let outcome = execute(writer, plan.steps.clone()).await.outcome;
     for failure in outcome.failed.iter().filter(|failure| failure.kind.is_error()) {
         warn!(%failure, "failed to reconcile an observer pool");
     }

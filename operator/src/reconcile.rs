@@ -32,23 +32,25 @@ use planner::unreadable::{self, unreadable};
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
-use crate::api_server::{RequestError, WRITE_TIMEOUT, apply_status, untyped, with_timeout, within};
-use crate::certificates;
 use crate::collect::{api, collect, scrape_all, spares};
 use crate::connection;
-use crate::deletion_policy::DeletionPolicy;
 use crate::error::Error;
 use crate::events::{EventRecorder, EventTarget};
-use crate::execute::{Writer, execute};
-use crate::inventory_cache::{InventoryCache, Key};
+use crate::execute::{Execution, Writer, execute};
+use crate::kubernetes::api_server::{
+    RequestError, WRITE_TIMEOUT, apply_status, untyped, with_timeout, within,
+};
+use crate::kubernetes::deletion_policy::DeletionPolicy;
 use crate::lease::Guard;
 use crate::lost_servers::LostServers;
 use crate::metrics::Metrics;
 use crate::network_policies::NetworkPolicies;
 use crate::nodes::WatchedNodes;
+use crate::pki::certificates;
 use crate::pools;
-use crate::reconcile_limiter::ReconcileLimiter;
-use crate::write_window::WriteWindow;
+use crate::runtime::inventory_cache::{InventoryCache, Key};
+use crate::runtime::reconcile_limiter::ReconcileLimiter;
+use crate::runtime::write_window::WriteWindow;
 
 /// The requeue delay after a reconcile that changed an observer pool.
 const POOL_REQUEUE: Duration = Duration::from_secs(5);
@@ -324,7 +326,7 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
         name,
         observed_at,
     };
-    let (outcome, mut status, has_steps) =
+    let (Execution { outcome, error }, mut status, has_steps) =
         carry_out(context, &writer, &cluster, &inventory, &plan).await;
     let window = WriteWindow { guard: &context.guard, observed_at };
     context.lost_servers.reconcile(&context.client, window, &key, (&plan.report, &inventory)).await;
@@ -353,18 +355,21 @@ async fn reconcile_once(context: &Context, watched: &ZabCluster) -> Result<Actio
     // The memory is stored only after the status is written, so that a failed write makes the next
     // reconcile detect the same changes again.
     context.memories.lock().expect("the mutex is not poisoned").insert(key, memory);
-    next_action(outcome, wake)
+    match error {
+        Some(error) => Err(error),
+        None => Ok(next_action(&outcome, wake)),
+    }
 }
 
 /// Executes `plan`, and the steps for the Secrets' owners and the clients' addresses. Returns the
-/// outcome, the new status, and whether there were any steps.
+/// results, the new status, and whether there were any steps.
 async fn carry_out(
     context: &Context,
     writer: &Writer<'_>,
     cluster: &ZabCluster,
     inventory: &Inventory,
     plan: &Plan,
-) -> (Outcome, ZabClusterStatus, bool) {
+) -> (Execution, ZabClusterStatus, bool) {
     let desired = &plan.report.desired;
     // A policy may refuse each other update of an object until it has the labels.
     let (labels, owners) = (common_metadata::plan, secret_owners::plan);
@@ -372,23 +377,20 @@ async fn carry_out(
         [plan.steps.clone(), labels(desired, inventory), owners(desired, inventory)].concat();
     let connect::Plan { steps: mut optional, connections } = connect::plan(plan, inventory);
     let has_steps = !steps.is_empty() || !optional.is_empty();
-    let mut outcome = execute(writer, steps).await;
+    let Execution { mut outcome, error } = execute(writer, steps).await;
     optional.retain(|step| outcome.allows(step));
     let written = connection::write_addresses(writer, &context.recorder, cluster, optional).await;
     outcome.done.extend(written);
     let status = status(inventory, plan, &outcome, Timestamp::now());
-    (outcome, ZabClusterStatus { connections, ..status }, has_steps)
+    (Execution { outcome, error }, ZabClusterStatus { connections, ..status }, has_steps)
 }
 
-/// Returns the worst error in `outcome`, or else when to reconcile again.
-fn next_action(outcome: Outcome, wake: Duration) -> Result<Action, Error> {
-    let worst = outcome.failed.into_iter().max_by_key(|failure| failure.kind.is_error());
-    match worst {
-        Some(failure) if failure.kind.is_error() => {
-            Err(Error::Execute { step: failure.step.to_string(), message: failure.message })
-        }
-        Some(_) if wake != promotion::POLL => Ok(Action::requeue(CONFLICT_REQUEUE)),
-        Some(_) | None => Ok(Action::requeue(wake)),
+/// Returns when to reconcile again, if no step has failed or all failures are transient.
+fn next_action(outcome: &Outcome, wake: Duration) -> Action {
+    if outcome.failed.is_empty() || wake == promotion::POLL {
+        Action::requeue(wake)
+    } else {
+        Action::requeue(CONFLICT_REQUEUE)
     }
 }
 

@@ -13,8 +13,8 @@ use planner::crd::ZabCluster;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::scrape;
-use crate::{api_server, definition};
+use crate::kubernetes::{api_server, definition};
+use crate::servers::scrape;
 
 /// How long to wait for a lease renewal. The holder renews every few seconds, but right after an
 /// installation or upgrade there may be no holder: an unreleased Lease is taken over after 15 s.

@@ -19,9 +19,9 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::writer::{Unwritten, Writer};
-use crate::api_server::{untyped, with_timeout};
 use crate::error::observe_error;
-use crate::scrape;
+use crate::kubernetes::api_server::{untyped, with_timeout};
+use crate::servers::scrape;
 
 /// The timeout for the report. The archiver may be busy compressing a backup.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -13,8 +13,8 @@ use planner::objects::backup_pods::BACKUP_LABEL;
 use tracing::{Instrument, info_span, warn};
 
 use super::reconcile::{Context, reconcile, reconcile_key};
-use crate::inventory_cache::Key;
-use crate::watches::{Reconciler, Related, Watched};
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::watches::{Reconciler, Related, Watched};
 
 impl Reconciler for Context {
     fn related(&self) -> Vec<Related> {

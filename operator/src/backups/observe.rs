@@ -12,8 +12,8 @@ use planner::names::{self, REVISION_KEY, USERNAME_KEY};
 use planner::objects::backup_pods::BACKUP_LABEL;
 use serde_json::{Value, json};
 
-use crate::api_server::{RequestError, untyped, with_timeout};
-use crate::inventory_cache::Key;
+use crate::kubernetes::api_server::{RequestError, untyped, with_timeout};
+use crate::runtime::inventory_cache::Key;
 
 /// Lists the objects of the kind `K` that back up the ensemble `key`.
 pub(super) async fn labelled<K: Resource<DynamicType = ()>>(

@@ -19,10 +19,10 @@ use tracing::warn;
 use super::resources::{execute_backup, execute_schedule};
 use super::writer::{Unwritten, Writer};
 use super::{archiver, observe};
-use crate::api_server::{RequestError, with_timeout};
-use crate::inventory_cache::Key;
-use crate::reconcile_limiter::backoff;
-use crate::secondary::{self, manages};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::reconcile_limiter::backoff;
+use crate::runtime::secondary::{self, manages};
 
 /// The delay after a reconcile that did not finish. It doubles up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(1);

@@ -9,9 +9,9 @@ use planner::events::Event;
 use serde_json::Value;
 use tracing::{info, warn};
 
-use crate::api_server::{RequestError, apply, untyped};
 use crate::events::EventRecorder;
-use crate::write_window::WriteWindow;
+use crate::kubernetes::api_server::{RequestError, apply, untyped};
+use crate::runtime::write_window::WriteWindow;
 
 /// Why a write did not happen.
 pub(super) enum Unwritten {

@@ -16,7 +16,7 @@ use planner::plan::bootstrap::from_backup::is_pending;
 use serde_json::json;
 
 use super::from_volume;
-use crate::api_server::{RequestError, with_timeout};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
 
 /// Reads the Job first and its pods second, so that a completed Job never has older pod states.
 pub(super) async fn read(

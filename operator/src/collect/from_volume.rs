@@ -8,7 +8,7 @@ use planner::crd::spec::FromVolume;
 use planner::observed::inventory::from_volume::{SourceServer, SourceSet, uses_source};
 use planner::observed::nodes::LocalNode;
 
-use crate::api_server::{RequestError, with_timeout};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
 
 pub(super) async fn read(
     client: &Client,

@@ -7,7 +7,7 @@ use kube::{Api, Client};
 use planner::observed::inventory::start_errors::{FAILED_MOUNT, not_found};
 use planner::observed::inventory::{Kind, ObjectKey, Pod};
 
-use crate::api_server::with_timeout;
+use crate::kubernetes::api_server::with_timeout;
 
 /// Adds the errors in its events to `pod`. If they cannot be read, the pod only seems slow.
 pub(super) async fn add(client: &Client, namespace: &str, pod: &mut Pod) {

@@ -16,8 +16,8 @@ use planner::observed::server_report::ServerReport;
 use tokio::time::timeout;
 
 use crate::error::observe_error;
-use crate::scrape::{self, StatusError};
-use crate::session::Credentials;
+use crate::servers::scrape::{self, StatusError};
+use crate::servers::session::Credentials;
 
 /// The timeout for a report. It covers a name lookup, and four round trips around the world.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ pub(super) async fn read(client: &Client, desired: &Desired, inventory: &Invento
     if other_sites::are_used(desired, inventory) {
         let (namespace, name) = (&desired.namespace, &desired.name);
         let read = Credentials::read(client, namespace, name, ClientTlsMode::Required, true);
-        let credentials = &read.await.map_err(|(message, _)| ObserveError::Request(message));
+        let credentials = &read.await.map_err(|error| ObserveError::Request(error.message));
         let ask =
             |address: String| async move { (address.clone(), report(credentials, &address).await) };
         let requests = other_sites::addresses(desired, inventory).into_iter().map(ask);

@@ -12,7 +12,7 @@ use planner::observed::volume_supply::VolumeSupply;
 use planner::plan::storage::node_probe;
 
 use super::volume_probe;
-use crate::api_server::{RequestError, with_timeout};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
 
 /// A cluster may have more PersistentVolumes than fit into the operator's memory at once.
 const PAGE: u32 = 250;

@@ -13,7 +13,7 @@ use planner::observed::inventory::Observed;
 use planner::observed::inventory::volume_probe::VolumeProbe;
 use serde_json::json;
 
-use crate::api_server::{RequestError, with_timeout};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
 
 /// Reads the Jobs with these `names`.
 pub(super) async fn read(

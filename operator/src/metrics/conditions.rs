@@ -18,7 +18,7 @@ use serde_json::Value;
 use tracing::debug;
 
 use super::archive;
-use crate::inventory_cache::Key;
+use crate::runtime::inventory_cache::Key;
 
 /// A kind of custom resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

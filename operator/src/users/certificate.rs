@@ -9,9 +9,9 @@ use planner::users::certificate::{CertificateRequest, NONCE_ANNOTATION};
 use secrecy::ExposeSecret as _;
 use tls::{Certificate, UserCertificate};
 
-use crate::authority::{self, KeyAndCertificate};
-use crate::certificate_check::{validity, value};
 use crate::connection::Wanted;
+use crate::pki::authority::{self, KeyAndCertificate};
+use crate::pki::certificate_check::{validity, value};
 
 /// A client certificate that the operator issued.
 #[derive(Clone)]

@@ -10,8 +10,8 @@ use planner::crd::ZabUser;
 use tracing::{Instrument, info_span, warn};
 
 use super::reconcile::{Context, reconcile, report_missing_ensemble};
-use crate::inventory_cache::Key;
-use crate::watches::{Reconciler, Related, Watched};
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::watches::{Reconciler, Related, Watched};
 
 impl Reconciler for Context {
     fn related(&self) -> Vec<Related> {

@@ -23,7 +23,7 @@ use super::passwords::{Passwords, StoredUser};
 use super::servers::Servers;
 use super::znodes::{Znodes, describe};
 use crate::connection::{Wanted, owner};
-use crate::write_window::WriteWindow;
+use crate::runtime::write_window::WriteWindow;
 
 /// Why a user's reconcile ended early.
 pub(super) enum Interruption {

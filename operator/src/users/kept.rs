@@ -26,8 +26,8 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 
 use super::observe::{self, User, value};
-use crate::api_server::{RequestError, with_timeout};
-use crate::write_window::WriteWindow;
+use crate::kubernetes::api_server::{RequestError, with_timeout};
+use crate::runtime::write_window::WriteWindow;
 
 /// How long a recreated `ZabCluster` waits for its users. A user that is still missing was retired,
 /// and a later user with its name must not get its password.

@@ -20,8 +20,8 @@ use planner::users::tenants::{self, Enforced};
 use secrecy::SecretString;
 use tokio::time::{Instant, timeout_at};
 
-use crate::api_server::{RequestError, with_timeout};
-use crate::inventory_cache::Key;
+use crate::kubernetes::api_server::{RequestError, with_timeout};
+use crate::runtime::inventory_cache::Key;
 
 /// The number of users whose Secrets are read at the same time.
 const CONCURRENT_READS: usize = 8;

@@ -29,10 +29,10 @@ use super::primary::Writer;
 use super::servers::{self, Servers};
 use super::slow_namespaces::SlowNamespaces;
 use super::znodes::{Znodes, describe};
-use crate::deletion_policy::DeletionPolicy;
 use crate::events::{EventRecorder, EventTarget};
-use crate::session;
-use crate::write_window::WriteWindow;
+use crate::kubernetes::deletion_policy::DeletionPolicy;
+use crate::runtime::write_window::WriteWindow;
+use crate::servers::session;
 
 /// How long a user waits for another attempt if only an administrator can remove the obstacle.
 const RETRY_BLOCKED_S: i64 = 300;

@@ -8,7 +8,7 @@ use planner::users::tenants::is_scope_line;
 use sasl::Verifier;
 use secrecy::{ExposeSecret as _, SecretString};
 
-use crate::password;
+use crate::servers::password;
 
 /// The start of the line of a stored user that has the UID of its `ZabUser`. Servers skip it.
 const OWNER_PREFIX: &str = "owner ";

@@ -18,10 +18,10 @@ use super::observe::{self, SecretCache, User};
 use super::pass::{Pass, Reporter};
 use super::slow_namespaces::SlowNamespaces;
 use super::tenants::{self, Tenants};
-use crate::api_server::{RequestError, with_timeout};
-use crate::inventory_cache::Key;
-use crate::reconcile_limiter::backoff;
-use crate::secondary::{self, manages};
+use crate::kubernetes::api_server::{RequestError, with_timeout};
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::reconcile_limiter::backoff;
+use crate::runtime::secondary::{self, manages};
 
 /// How often the Secrets of users are read. The operator may not watch Secrets.
 const POLL: Duration = Duration::from_secs(30);

@@ -21,8 +21,9 @@ use planner::users::tenants::Enforced;
 use tokio::time::{sleep, timeout};
 
 use super::primary::Writer;
-use crate::api_server::with_timeout;
-use crate::{scrape, session};
+use crate::error::StepError;
+use crate::kubernetes::api_server::with_timeout;
+use crate::servers::{scrape, session};
 
 /// The timeout for a `/status` response, as for a scrape.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -104,7 +105,7 @@ pub(super) async fn connect(
         .ok_or_else(|| unavailable(cluster, "its leader does not respond"))?;
     let pod = pods.into_iter().find(|pod| pod.name_any() == *leader).unwrap_or_default();
     let (mode, address) = (parse::pod(pod).1.tls_stage().client, address(*ip, ports::CLIENT));
-    let failed = |(detail, _): session::LeaderError| unavailable(cluster, &detail);
+    let failed = |error: StepError| unavailable(cluster, &error.message);
     // Without TLS, a superuser session sends the password in clear text.
     let is_plaintext = mode == ClientTlsMode::Disabled;
     if !is_used && is_plaintext && !may_have_users(address).await.map_err(failed)? {
@@ -132,12 +133,12 @@ pub(super) async fn writer<'a>(
             Err(Problem::new(UserReason::OtherSite, message))
         }
         Ok(None) => Err(unavailable(cluster, "it has not recorded its primary site yet")),
-        Err(error) => Err(unavailable(cluster, &session::classify(error).0)),
+        Err(error) => Err(unavailable(cluster, &session::classify(error).message)),
     }
 }
 
 /// Returns false if an anonymous client sees that `/zookeeper/users` does not exist.
-async fn may_have_users(address: SocketAddr) -> Result<bool, session::LeaderError> {
+async fn may_have_users(address: SocketAddr) -> Result<bool, StepError> {
     let connecting = client::Client::connect(Config::new(&address.to_string()));
     let (anonymous, _events) =
         session::with_timeout(connecting).await?.map_err(session::classify)?;

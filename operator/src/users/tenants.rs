@@ -15,10 +15,10 @@ use planner::users::tenants::{Verdict, effective};
 use serde_json::json;
 use tracing::warn;
 
-use crate::api_server::{RequestError, with_timeout};
 use crate::events::EventRecorder;
-use crate::inventory_cache::Key;
-use crate::write_window::WriteWindow;
+use crate::kubernetes::api_server::{RequestError, with_timeout};
+use crate::runtime::inventory_cache::Key;
+use crate::runtime::write_window::WriteWindow;
 
 /// The users of all namespaces that are in memory at once.
 const PAGE_SIZE: u32 = 250;

@@ -18,7 +18,7 @@ use secrecy::ExposeSecret as _;
 
 use super::passwords::StoredUser;
 use super::primary::Writer;
-use crate::session;
+use crate::servers::session;
 
 /// The number of znodes whose requests are in flight together. It is far below the servers' limit
 /// on outstanding requests, so that other clients are not throttled.
@@ -48,7 +48,7 @@ pub(super) struct Znodes<'a> {
 
 /// Returns the error of a failed request, in words for the user.
 pub(super) fn describe(error: Error) -> anyhow::Error {
-    anyhow!(session::classify(error).0)
+    anyhow!(session::classify(error).message)
 }
 
 impl<'a> Znodes<'a> {

@@ -16,9 +16,9 @@ use testkit::pki::{Authority, Identity};
 use tls::{Context, Settings};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
-use zab_operator::certificate_check::inspect;
-use zab_operator::certificates::issued;
-use zab_operator::session::Credentials;
+use zab_operator::pki::certificate_check::inspect;
+use zab_operator::pki::certificates::issued;
+use zab_operator::servers::session::Credentials;
 
 const NAMES: [&str; 2] = ["*.x-peers.ns.svc", "x-client.ns.svc"];
 

@@ -22,7 +22,7 @@ use planner::stored::members_json::{
     Fence, MemberTable, StartupDirectives, VolumeAnswer, VolumeKind,
 };
 use testkit::wait::block_on;
-use zab_operator::{members, scrape};
+use zab_operator::servers::{members, scrape};
 use zab_server::config::{Config, identity};
 
 use crate::local_servers::{Servers, copy_all, credentials, formed, ids, rendered};

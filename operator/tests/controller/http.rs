@@ -7,7 +7,7 @@ use std::time::Duration;
 use zab_operator::http::{Endpoints, bind, serve};
 use zab_operator::metrics::Metrics;
 use zab_operator::reconcile::ActiveReconciles;
-use zab_operator::scrape;
+use zab_operator::servers::scrape;
 
 fn endpoints(active: ActiveReconciles, reconcile_max: Duration) -> Endpoints {
     Endpoints {

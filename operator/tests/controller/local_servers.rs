@@ -15,8 +15,8 @@ use planner::stored::members_json::MemberTable;
 use serde_json::json;
 use tempfile::TempDir;
 use testkit::wait::{TIMEOUT, block_on, poll_for};
-use zab_operator::session::Credentials;
-use zab_operator::{password, scrape};
+use zab_operator::servers::session::Credentials;
+use zab_operator::servers::{password, scrape};
 
 use crate::server_thread::ServerThread;
 

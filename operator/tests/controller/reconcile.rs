@@ -29,8 +29,8 @@ use planner::observed::nodes::Node;
 use serde_json::{Value, json};
 use zab_operator::collect::collect;
 use zab_operator::lease::Guard;
-use zab_operator::password;
 use zab_operator::reconcile::{note_result, report_unreadable};
+use zab_operator::servers::password;
 
 use ensemble_fixture::{RESOURCE, condition, operator, reconcile, reconcile_once, setup};
 use fake_api_server::{FakeApiServer, NAMESPACE};

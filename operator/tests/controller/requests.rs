@@ -20,9 +20,9 @@ use planner::outcome::{FailureKind, Outcome};
 use planner::plan::step::Step;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use zab_operator::api_server;
 use zab_operator::collect::collect;
 use zab_operator::execute::{Writer, execute};
+use zab_operator::kubernetes::api_server;
 use zab_operator::lease::Guard;
 use zab_operator::metrics::Metrics;
 
@@ -145,6 +145,7 @@ async fn execute_with_age(
         steps,
     )
     .await
+    .outcome
 }
 
 fn eviction() -> Step {
@@ -185,6 +186,24 @@ async fn refusal_just_after_a_crd_or_a_quota_was_created_is_transient() {
         let outcome = execute_with_age(&client, &guard, Duration::ZERO, vec![eviction()]).await;
         assert_eq!(outcome.failed[0].kind, kind, "{message}");
     }
+}
+
+#[tokio::test]
+async fn error_of_a_refused_step_has_the_response_as_its_source() {
+    let (_, client) = Fake::start("/eviction", Behavior::Forbid("denied by a policy")).await;
+    let writer = Writer {
+        client: &client,
+        guard: &guard(&client).await,
+        metrics: &Metrics::new(),
+        name: "x",
+        namespace: "ns",
+        observed_at: Instant::now(),
+    };
+    let error = execute(&writer, vec![eviction()]).await.error.unwrap();
+    assert_eq!(error.to_string(), format!("failed to {}: denied by a policy", eviction()));
+    let error = anyhow::Error::from(error);
+    let request = error.chain().find_map(|cause| cause.downcast_ref::<api_server::RequestError>());
+    assert!(request.unwrap().has_code(&[403]), "{error:?}");
 }
 
 #[tokio::test]

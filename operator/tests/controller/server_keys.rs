@@ -10,7 +10,7 @@ use zab_server::config::{Config, key_table};
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/planner/src/model/server_keys.txt");
 
 /// The server has no function that lists the keys of Apache ZooKeeper that it does not support.
-const UNSUPPORTED: &str = include_str!("../../../server/src/config/unsupported_keys.rs");
+const UNSUPPORTED: &str = include_str!("../../../server/src/config/keys/unsupported_keys.rs");
 
 /// The prefixes of the supported keys whose last part the user chooses.
 const PREFIXES: [&str; 2] = ["authProvider.", "superUser."];

@@ -16,61 +16,23 @@
 //! - after each call, forward [`Shard::take_for_core`] to the core and flush the connections in
 //!   [`Shard::take_woken`].
 
-mod auth_settings;
 mod io;
-mod latency;
-mod long_xids;
-mod stored_users;
-mod tally;
-mod wake_filter;
 
 mod stats;
 
 pub mod limits;
 
-mod prefetch;
-mod set_watches;
-
-mod pending;
-
 mod connection;
 
-mod samples;
-mod survey_cursor;
-
-mod authenticator;
-mod core_view;
-mod notices;
-mod outbox;
-mod proxies;
+mod auth;
 
 mod state;
 
 mod diagnostics;
-mod memory;
-mod reports;
-mod sampling;
-
-mod authentication;
-
-mod heartbeats;
-mod lease;
-
-mod watches;
-
-mod large_requests;
-mod moves;
-
 mod enforcement;
-
-mod large_reads;
-
-mod responses;
-
-mod handshake;
-
-mod draining;
-mod hold_and_resume;
+mod proxy;
+mod requests;
+mod sessions;
 
 mod core_output;
 
@@ -83,34 +45,34 @@ use jute::{Decode, OpCode, OpKind, Reader};
 use tree::DataTree;
 use tree::acl::Superuser;
 
+use self::connection::pending::{Pending, Responder};
+use self::connection::set_watches::large_set_watches_op;
 use self::connection::{Connection, ConnectionState, buffer_bytes, watcher};
 use self::io::{PREFIX_BYTES, REQUEST_HEADER_BYTES};
 use self::limits::{RECEIVE_CHUNK, RECEIVE_CHUNK_COST};
-use self::pending::{Pending, Responder};
-use self::prefetch::prefetch_reads;
-use self::responses::served_op;
-use self::set_watches::large_set_watches_op;
+use self::requests::prefetch::prefetch_reads;
+use self::requests::responses::served_op;
 use self::state::{ShardState, Step};
 use crate::buffers::deferred_drop::DeferredDrop;
 use crate::io::{Input, ShardOutput};
 use crate::reads::PipelinedReads;
 use crate::request::{ConnectionId, Request, SessionId, ShardId};
 
-pub use self::auth_settings::{AuthFailure, AuthSettings};
+pub use self::auth::auth_settings::{AuthFailure, AuthSettings};
+pub use self::auth::stored_users::lists_certificate;
+pub use self::connection::pending::is_bulk_read;
+pub use self::core_output::wake_filter::WakeFilter;
+pub use self::diagnostics::survey_cursor::SurveyCursor;
 pub use self::io::{ConnectionStatus, Micros, ProtocolError, Received};
-pub use self::latency::{Histogram, OperationLatencies};
 pub use self::limits::{Limits, Load, SharedUsage, TIMER_CALLS_PER_TICK};
-pub use self::notices::{LastContact, Notice};
-pub use self::pending::is_bulk_read;
-pub use self::samples::{Caller, Exchange, Sample, Subject};
+pub use self::state::notices::{LastContact, Notice};
+pub use self::state::samples::{Caller, Exchange, Sample, Subject};
+pub use self::stats::latency::{Histogram, OperationLatencies};
+pub use self::stats::tally::{Activity, NamespaceTallies, Tally};
 pub use self::stats::{
     ClosedForMemory, ConnectionCounters, ConnectionMemory, ConnectionTraffic, Counters,
     WatchCursor, WatchPage,
 };
-pub use self::stored_users::lists_certificate;
-pub use self::survey_cursor::SurveyCursor;
-pub use self::tally::{Activity, NamespaceTallies, Tally};
-pub use self::wake_filter::WakeFilter;
 pub use crate::io::DRAIN_STEPS;
 
 /// A set of client connections, with their watches and pending requests.
@@ -431,7 +393,7 @@ impl ShardState {
             if connection.has_long_xids {
                 bytes = self.long_xids.entry(connection.id).or_default().shorten(input, bytes)?;
             } else if connection.state == ConnectionState::New && tree.keeper().is_some() {
-                match long_xids::read_handshake(input, bytes)? {
+                match state::long_xids::read_handshake(input, bytes)? {
                     Some(has_long_xids) => connection.has_long_xids = has_long_xids,
                     None => return Ok(Received::All),
                 }

@@ -4,7 +4,7 @@ use membership::HostPort;
 
 use tree::acl::Superuser;
 
-use super::key::Key;
+use super::keys::key::Key;
 use super::load::Config;
 use super::process::{EmptyDatabase, FourLetterWords, QuorumListen};
 

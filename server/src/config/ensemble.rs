@@ -6,8 +6,8 @@ use membership::{EXPECTED_ID, Groups, Member, Members, MembershipError, Reconfig
 use zab::{ServerId, Zxid};
 
 use super::error::{Error, Location};
-use super::key::Key;
 use super::keys;
+use super::keys::key::Key;
 use super::settings::{Setting, Settings};
 
 /// The settings that must be the same on all servers of an ensemble.

@@ -9,7 +9,7 @@ use membership::jvm_flags::{SERVER_VARIABLES, Words, of_jvm, property, script_ar
 
 use super::error::{Error, Location};
 use super::keys;
-use super::known_keys::is_known_property;
+use super::keys::known_keys::is_known_property;
 use super::secret::Secret;
 use super::settings::{Setting, Settings};
 

@@ -1,11 +1,20 @@
 //! The table of supported keys: value type, Java property, default and description. Parsing, error
 //! messages and `zab-server --keys` all use this table.
+//!
+//! The submodules have the description of a key, the other tables, and the lookups in all tables.
 
-pub(crate) use super::key::Key;
-use super::key::{
+pub(super) mod key;
+
+pub(super) mod security_keys;
+pub(super) mod unsupported_keys;
+
+pub(super) mod key_docs;
+pub(super) mod known_keys;
+
+pub(crate) use self::key::Key;
+use self::key::{
     Default, FLAG, HOST, INT_MAX, OPT_IN, OnInvalidBool, OnUnderflow, PORT, ValueType, keys,
 };
-use super::security_keys;
 
 /// The upper limit for sizes in bytes. It leaves room for arithmetic in an `i64`.
 const BYTES_MAX: i64 = 1 << 46;

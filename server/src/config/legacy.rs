@@ -4,6 +4,12 @@
 //! first release's reading has a usable value for a key, that value applies with a deprecation
 //! warning. If both have one, existing data decides for paths, and ZooKeeper's reading wins for
 //! other keys.
+//!
+//! The submodules have that release's syntax, and the choice between two readings of a path.
+
+mod syntax;
+
+mod paths;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,11 +17,11 @@ use std::path::Path;
 use membership::{Member, properties};
 use store::contents::{Contents, has_accepted_epoch};
 
+use self::syntax::deprecate;
 use super::error::{Error, Location};
-use super::key::{Key, ValueType};
-use super::legacy_syntax::deprecate;
+use super::keys;
+use super::keys::key::{Key, ValueType};
 use super::settings::{Setting, Settings};
-use super::{keys, legacy_paths, legacy_syntax};
 
 /// What to do with keys that only the first release recognised, such as `zookeeper.tickTime`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +47,10 @@ impl Readings {
         content: &[u8],
         legacy_keys: LegacyKeys,
     ) -> Result<Self, Error> {
-        let legacy = legacy_syntax::parse(file, content);
+        let legacy = syntax::parse(file, content);
         let (mut content, mut warnings) = (content.to_vec(), Vec::new());
         while let Err(malformed) = properties::parse(&content)
-            && let Some(escaped) = legacy_syntax::escape_backslashes(&content, malformed.line)
+            && let Some(escaped) = syntax::escape_backslashes(&content, malformed.line)
         {
             content = escaped;
             warnings.push(format!(
@@ -77,7 +83,7 @@ impl Readings {
         let key = &keys::DYNAMIC_CONFIG_FILE;
         if let Some(legacy) = self.legacy.remove(key.name) {
             if self.current.get(key).is_some() {
-                legacy_paths::choose_dynamic_file(&mut self.current, &legacy);
+                paths::choose_dynamic_file(&mut self.current, &legacy);
             } else if self.legacy_keys == LegacyKeys::Apply && !self.lists_ensemble() {
                 deprecate(&mut self.current, key.name, legacy);
             }
@@ -137,7 +143,7 @@ impl Readings {
     pub(super) fn merge(mut self) -> Result<Settings, Error> {
         let data = self.legacy.remove(keys::DATA_DIR.name);
         let log = self.legacy.remove(keys::DATA_LOG_DIR.name);
-        legacy_paths::choose_directories(&mut self.current, data.as_ref(), log.as_ref())?;
+        paths::choose_directories(&mut self.current, data.as_ref(), log.as_ref())?;
         let mut settings = self.merge_text();
         allow_standalone(&mut settings);
         Ok(settings)
@@ -209,7 +215,7 @@ fn convert_value(settings: &mut Settings, key: &Key) {
         ValueType::Flag(_) => settings.flag(key).is_err(),
         ValueType::Text(_) | ValueType::Secret(_) => return,
     };
-    if !legacy_syntax::had_effect(key.name) {
+    if !syntax::had_effect(key.name) {
         // The first release knew this as a key of ZooKeeper, and ignored any value.
         if is_refused && key.name == keys::RECONFIG_ENABLED.name && !setting.value.is_empty() {
             settings.remove(key.name);

@@ -1,4 +1,15 @@
 //! The settings that may differ between servers: directories, ports, limits and tuning.
+//!
+//! The submodules have the settings of TLS, authentication, the AdminServer and the optional
+//! features, and the host's CPUs and memory.
+
+pub(super) mod host;
+pub(super) mod tls;
+
+pub(super) mod admin_server;
+pub(super) mod auth;
+pub(super) mod features;
+pub(super) mod memory;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,17 +19,17 @@ use store::Compression;
 use tree::acl::Superuser;
 use zab::Membership;
 
-use super::admin_server::AdminServer;
-use super::auth::AuthConfig;
+use self::admin_server::AdminServer;
+use self::auth::AuthConfig;
+use self::features::Features;
+use self::host::Host;
+use self::memory::MemoryBudgets;
+use self::tls::TlsConfig;
 use super::error::Error;
-use super::features::Features;
-use super::host::Host;
-use super::key::Key;
 use super::keys;
-use super::known_keys::is_public;
-use super::memory::MemoryBudgets;
+use super::keys::key::Key;
+use super::keys::known_keys::is_public;
 use super::settings::{Setting, Settings};
-use super::tls::TlsConfig;
 
 /// The settings of this process. Each field names its key, which `zab-server --keys` describes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,6 +3,8 @@
 //! A start script can add flags anywhere, so only the running process shows all of them. Messages
 //! name no values, because a command line or an environment may have passwords.
 
+mod side_effects;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -12,12 +14,13 @@ use membership::jvm_flags::{Words, expand, of_jvm};
 
 use super::error::{Error, Location};
 use super::jvm_flags::{self, Options};
-use super::key::Default;
+use super::keys;
+use super::keys::key::Default;
+use super::keys::unsupported_keys;
 use super::legacy::{LegacyKeys, Readings};
 use super::load::Config;
 use super::settings::{Setting, Settings};
 use super::unread::{concerns_security, without_prefix};
-use super::{keys, side_effects, unsupported_keys};
 
 /// The size above which the last argument of a JVM is not taken for a `zoo.cfg`.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;

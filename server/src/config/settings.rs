@@ -11,9 +11,10 @@ use tls::redact;
 
 use super::encoding::{UTF8_BYTE_ORDER_MARK, wide_encoding_problem};
 use super::error::{Error, Location};
-use super::key::{Default, Key, OnInvalidBool, OnUnderflow, ValueType, variable};
-use super::known_keys::{is_known, is_public};
-use super::{keys, security_keys, unsupported_keys};
+use super::keys;
+use super::keys::key::{Default, Key, OnInvalidBool, OnUnderflow, ValueType, variable};
+use super::keys::known_keys::{is_known, is_public};
+use super::keys::{security_keys, unsupported_keys};
 
 /// The value of one key, as written.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -349,9 +349,9 @@ mod tests {
     use bytes::Bytes;
     use store::{Options, OsDisk, SavedMembers, Store};
 
-    use super::super::host::Host;
     use super::super::settings::Settings;
     use super::*;
+    use crate::config::process::host::Host;
 
     /// Returns the startup membership of server 1, whose file lists three members and whose data
     /// lists only itself.

@@ -1,4 +1,11 @@
 //! Checks the values read from valid files, and the error messages for invalid ones.
+//!
+//! The submodules compare with Apache ZooKeeper, and check the security keys and older files.
+
+mod golden;
+mod legacy;
+mod security;
+mod tolerance;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,10 +16,10 @@ use membership::Members;
 use zab::ServerId;
 
 use super::effective::effective_value;
-use super::host::Host;
 use super::identity::{self, Initialize};
-use super::key::{Default, Key, OnUnderflow, ValueType};
 use super::keys;
+use super::keys::key::{Default, Key, OnUnderflow, ValueType};
+use super::process::host::Host;
 use super::settings::Settings;
 use super::*;
 

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::error::{Error, Location};
-use super::key::Default;
+use super::keys::key::Default;
+use super::keys::{security_keys, unsupported_keys};
 use super::load::Config;
-use super::{image, keys, security_keys, unsupported_keys};
+use super::{image, keys};
 
 /// The shell scripts that `zkServer.sh` reads from the directory of `zoo.cfg`.
 pub(super) const FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];

@@ -13,8 +13,8 @@ use planner::plan::plan;
 use planner::stored::sites_json::SharedState;
 use serde_json::{Value, json};
 
-use crate::ensemble::Servers;
 use crate::world::copies::VolumeBackup;
+use crate::world::ensemble::Servers;
 use crate::world::{World, key};
 
 /// The names of the sites. Site `c` is a tie-breaker.

@@ -11,62 +11,29 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 mod json;
-mod source;
 mod spec_edits;
-
-mod ensemble;
-mod pki;
 
 mod world;
 
 mod actions;
-mod connection;
 mod federation;
-mod standby;
 
-mod disasters;
 mod properties;
-mod server_faults;
 
-mod scripts;
-
-mod multi_site;
-mod regressions;
-
-mod copies;
-mod drains;
-mod nodes;
-mod site_faults;
-mod stalls;
-mod tls;
-mod windows;
+mod manifests;
+mod members;
+mod sites;
 
 mod backups;
-mod conditions;
-mod crd;
+mod bootstrap;
 mod docs;
-mod drift;
-mod ensemble_id;
-mod inventory;
-mod jobs;
-mod lost_servers;
-mod majority;
-mod network_policy;
-mod objects;
-mod outcome;
-mod ownership;
-mod parsing;
-mod policies;
-mod quorum;
+mod observed;
+mod regressions;
 mod releases;
-mod reports;
-mod schedules;
-mod standby_spec;
-mod stored;
-mod tls_spec;
+mod rollout;
+mod safety;
+mod scripts;
+mod security;
+mod status;
+mod storage;
 mod users;
-
-mod from_volume;
-mod gate;
-mod missing_objects;
-mod waiting_changes;

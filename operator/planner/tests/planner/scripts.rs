@@ -1,6 +1,8 @@
 //! Runs the golden scripts in `testdata/plan`. `testdata/README.md` lists their topics and
 //! commands.
 
+mod server_faults;
+
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt::Write as _;
@@ -16,10 +18,10 @@ use planner::observed::memory::Memory;
 use planner::observed::server_report::TreeMemory;
 use serde_json::json;
 
-use crate::ensemble::is_observer;
+use self::server_faults::server_fault;
 use crate::json;
-use crate::server_faults::server_fault;
-use crate::standby;
+use crate::members::standby;
+use crate::world::ensemble::is_observer;
 use crate::world::{ApiRead, CRASH_SECONDS, World, key, rewording};
 
 /// Defines a test for each directory of scripts.

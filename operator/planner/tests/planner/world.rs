@@ -1,6 +1,11 @@
 //! A model of the API server, the Kubernetes controllers and kubelets, the servers, and the
 //! operator's reconcile loop. Faults can occur between any two steps.
 
+mod pki;
+mod source;
+
+pub(crate) mod ensemble;
+
 mod mounts;
 pub(crate) mod nodes;
 mod password;
@@ -52,8 +57,8 @@ use planner::status::stalls::memory_after;
 use planner::status::status;
 use serde_json::{Value, json};
 
-use crate::ensemble::{AcceptedLoss, Endpoint, Servers};
-use crate::pki::{Pki, PodTls};
+use self::ensemble::{AcceptedLoss, Endpoint, Servers};
+use self::pki::{Pki, PodTls};
 
 /// The seconds from a crash to the next start.
 pub(crate) const CRASH_SECONDS: i64 = 5;

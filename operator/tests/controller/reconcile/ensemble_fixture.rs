@@ -12,11 +12,11 @@ use planner::model::desired::Settings;
 use serde_json::{Value, json};
 use zab_operator::error::Error;
 use zab_operator::events::EventRecorder;
-use zab_operator::inventory_cache::InventoryCache;
 use zab_operator::lease::Guard;
 use zab_operator::metrics::Metrics;
 use zab_operator::reconcile::{ActiveReconciles, Context};
-use zab_operator::reconcile_limiter::ReconcileLimiter;
+use zab_operator::runtime::inventory_cache::InventoryCache;
+use zab_operator::runtime::reconcile_limiter::ReconcileLimiter;
 
 use super::fake_api_server::{FakeApiServer, guard};
 

@@ -21,7 +21,7 @@ use planner::users::status::TENANTS_MANAGER;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use zab_operator::api_server;
+use zab_operator::kubernetes::api_server;
 use zab_operator::lease::{Election, Guard};
 
 /// The namespace of the ensembles.

@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use testkit::pki::Authority;
 use zab_operator::events::EventRecorder;
 use zab_operator::lease::Guard;
+use zab_operator::servers::{password, scrape};
 use zab_operator::users::reconcile::{Context, reconcile};
-use zab_operator::{password, scrape};
 
 use super::fake_api_server::{FakeApiServer, NAMESPACE, guard};
 use crate::server_thread::ServerThread;

@@ -1,4 +1,10 @@
 //! The state of one client connection: its lifecycle, identities, pending requests and output.
+//!
+//! The submodules have its pending requests, and its position in a `setWatches` request.
+
+pub(super) mod set_watches;
+
+pub(super) mod pending;
 
 use std::net::IpAddr;
 use std::num::NonZeroI32;
@@ -8,11 +14,11 @@ use jute::moves::GoAway;
 use jute::{OpCode, OwnedId};
 use tree::WatcherId;
 
+use self::pending::{Pending, PendingQueue, Responder};
+use self::set_watches::SetWatchesCursor;
 use super::io::{ConnectionStatus, Micros};
 use super::limits::permits::Permits;
 use super::limits::{IDENTITY_BYTES_MAX, Limits, Load};
-use super::pending::{Pending, PendingQueue, Responder};
-use super::set_watches::SetWatchesCursor;
 use super::stats::ConnectionTraffic;
 use crate::buffers::output_buffer::OutputBuffer;
 use crate::reads::KeeperUse;
@@ -61,7 +67,7 @@ pub(super) fn watcher(id: ConnectionId) -> WatcherId {
 
 /// A client connection. Its size is the largest part of the memory of an idle session.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub(super) id: ConnectionId,
     pub(super) address: IpAddr,
     pub(super) state: ConnectionState,

@@ -5,13 +5,15 @@
 //! like a shard on another thread. It reports this to the core, which does not start its next chunk
 //! until the shard has caught up.
 
+pub(super) mod wake_filter;
+
 use tree::{DataTree, WatchTable};
 
+use self::wake_filter::WakeFilter;
 use super::Shard;
-use super::core_view::HoldState;
 use super::io::Micros;
+use super::state::core_view::HoldState;
 use super::state::{Drain, Step};
-use super::wake_filter::WakeFilter;
 use crate::io::{Input, Lag, ShardOutput};
 use crate::request::SessionId;
 

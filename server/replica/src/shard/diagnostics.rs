@@ -1,16 +1,21 @@
 //! Shows an administrator which client does what: it returns the samples of requests, and surveys
 //! the watches and the ephemeral znodes of the connections.
+//!
+//! The submodules describe requests to the sampler, and keep the position of a survey.
+
+mod sampling;
+pub(super) mod survey_cursor;
 
 use tree::DataTree;
 use zab::Zxid;
 
+use self::survey_cursor::SurveyCursor;
 use super::Shard;
 use super::connection::{Connection, ConnectionState, watcher};
 use super::io::Micros;
-use super::notices::{LastContact, Notice};
-use super::samples::{Caller, Sample, Subject};
 use super::state::ShardState;
-use super::survey_cursor::SurveyCursor;
+use super::state::notices::{LastContact, Notice};
+use super::state::samples::{Caller, Sample, Subject};
 use crate::reads::KeeperUse;
 use crate::request::SessionId;
 

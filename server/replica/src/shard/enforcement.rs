@@ -3,6 +3,8 @@
 //! Any step can close a connection, which frees resources that other connections are queued for.
 //! Code that frees a resource only records that. [`Shard::after_step`] then passes it on.
 
+mod memory;
+
 use tree::DataTree;
 
 use super::Shard;

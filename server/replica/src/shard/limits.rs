@@ -2,7 +2,7 @@
 //!
 //! # The model
 //!
-//! At a limit, the server slows the client down and keeps its session alive (`shard::heartbeats`).
+//! At a limit, the server slows the client down and keeps its session alive (`heartbeats`).
 //! Only when the connections together exceed their memory budget does it close the one that holds
 //! the most. Closing a connection does not end its session. Long work is split into chunks.
 //!
@@ -15,8 +15,8 @@
 //! | All requests | `pending_per_connection`, `pending_per_server` | stop reading | `admission` |
 //! | Large requests | `upload_bytes`, `pending_per_server` | stop reading | `permits` |
 //! | Responses of a connection | `output_bytes_max` | stop reading | `shard::connection` |
-//! | Watches, output and input | `connection_bytes` | close the largest | `shard::memory` |
-//! | Identities | 16 KiB per connection | reject and close | `shard::handshake` |
+//! | Watches, output and input | `connection_bytes` | close the largest | `shard::enforcement` |
+//! | Identities | 16 KiB per connection | reject and close | `shard::sessions::handshake` |
 //!
 //! # CPU time
 //!
@@ -28,8 +28,8 @@
 //! | Input | 64 requests, 64 KiB or 0.5 ms per call | yield | `shard` |
 //! | Watch delivery | `slice_cost_max` | yield and pause the core | `shard::core_output` |
 //! | Large reads | one at a time, half a slice per chunk | queue | `large_read_queue` |
-//! | `setWatches` | 16 KiB of paths per slice | yield | `shard::set_watches` |
-//! | Removing watches | 2,000 paths per slice | yield | `shard::watches` |
+//! | `setWatches` | 16 KiB of paths per slice | yield | `shard::connection::set_watches` |
+//! | Removing watches | 2,000 paths per slice | yield | `shard::requests::watches` |
 //!
 //! # The core
 //!

@@ -2,6 +2,16 @@
 //!
 //! An operation on one connection is a method of [`ShardState`] that takes the connection as an
 //! argument, so the connection is looked up only once per frame or response.
+//!
+//! Each submodule has one part of that state.
+
+pub(super) mod core_view;
+pub(super) mod long_xids;
+mod outbox;
+pub(super) mod proxies;
+pub(super) mod samples;
+
+pub(super) mod notices;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,24 +21,24 @@ use jute::{Encode as _, moves};
 use tree::acl::Superuser;
 use tree::{DataTree, WatchTable};
 
-use super::authenticator::Authenticator;
+use self::core_view::CoreView;
+use self::long_xids::LongXids;
+use self::notices::Notices;
+use self::outbox::Outbox;
+use self::proxies::Proxies;
+use self::samples::Sampler;
+use super::auth::authenticator::Authenticator;
+use super::connection::pending::{Pending, Responder};
 use super::connection::{Connection, ConnectionState, buffer_bytes, watcher};
-use super::core_view::CoreView;
 use super::io::{ConnectionStatus, Micros};
-use super::latency::LatencyMeter;
 use super::limits::admission::Admission;
 use super::limits::large_read_queue::LargeReads;
 use super::limits::memory_growth::MemoryGrowth;
 use super::limits::watch_delivery::WatchDelivery;
 use super::limits::{Limits, SharedUsage};
-use super::long_xids::LongXids;
-use super::notices::Notices;
-use super::outbox::Outbox;
-use super::pending::{Pending, Responder};
-use super::proxies::Proxies;
-use super::samples::Sampler;
+use super::stats::latency::LatencyMeter;
+use super::stats::tally::Activity;
 use super::stats::{ClosedForMemory, Counters};
-use super::tally::Activity;
 use crate::buffers::deferred_drop::DeferredDrop;
 use crate::buffers::output_buffer::SpareBuffer;
 use crate::io::Lease;

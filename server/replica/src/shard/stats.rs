@@ -1,12 +1,17 @@
 //! The statistics that a shard reports for monitoring.
+//!
+//! The submodules have the latency histograms, and the totals of sizes and counts.
+
+pub(super) mod latency;
+pub(super) mod tally;
 
 use std::net::IpAddr;
 use std::ops::Add;
 
 use jute::OpCode;
 
+use self::tally::Tally;
 use super::io::Micros;
-use super::tally::Tally;
 use crate::request::{ConnectionId, SessionId};
 
 /// A snapshot of the statistics of one shard, or their sum over several shards.

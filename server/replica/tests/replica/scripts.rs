@@ -5,8 +5,8 @@
 //! in-memory disk. Only the network and the clock are simulated. Nothing is random: each script
 //! states which server is partitioned, which disk stalls and which shard lags.
 //!
-//! The scripts are in `testdata/scripts/`. Set `UPDATE_GOLDENFILES=1` to regenerate their expected
-//! output.
+//! The scripts are in `testdata/scripts/`, with a directory for each subject. Set
+//! `UPDATE_GOLDENFILES=1` to regenerate their expected output.
 
 mod wire;
 

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::nodes::Quota;
 use super::password::REJECTED;
 use super::{World, key, restarted_at};
-use crate::ensemble::is_observer;
+use crate::world::ensemble::is_observer;
 
 /// Parses the server id from a configuration line.
 fn id(line: &str) -> ServerId {

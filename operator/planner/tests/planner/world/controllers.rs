@@ -11,8 +11,8 @@ use planner::observed::server_report::WaitReason;
 use serde_json::{Value, json};
 
 use super::{World, WorldPod, can_be_pulled, key, never_syncs, restarted_at};
-use crate::ensemble::{Server, Voting};
-use crate::pki::PodTls;
+use crate::world::ensemble::{Server, Voting};
+use crate::world::pki::PodTls;
 
 /// The seconds from the creation of a pod to the start of its process.
 const START_SECONDS: i64 = 2;

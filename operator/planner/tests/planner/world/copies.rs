@@ -13,7 +13,7 @@ use shell::{MarkerFile, VolumeAnswer, VolumeCheck, VolumeMarker, VolumeStart};
 use zab::{Millis, VoteRight, Zxid};
 
 use super::{World, key};
-use crate::ensemble::Voting;
+use crate::world::ensemble::Voting;
 
 /// The volumes of one server at some time.
 #[derive(Clone, Debug)]

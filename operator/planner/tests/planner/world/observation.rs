@@ -18,7 +18,7 @@ use planner::plan::auto_zones;
 use serde_json::Value;
 
 use super::{ApiRead, World, WorldPod, key};
-use crate::ensemble::is_observer;
+use crate::world::ensemble::is_observer;
 
 impl World {
     /// Returns what the operator would observe now.

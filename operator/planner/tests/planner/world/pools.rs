@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::World;
 use super::rewording::reworded;
-use crate::ensemble::is_observer;
+use crate::world::ensemble::is_observer;
 
 impl World {
     /// Creates or updates a pool.

@@ -14,7 +14,7 @@ use planner::plan::step::SharedWrite;
 use serde_json::json;
 
 use super::{World, key};
-use crate::ensemble::Endpoint;
+use crate::world::ensemble::Endpoint;
 
 impl World {
     /// Creates the Secrets that a user gives to every site.

@@ -6,8 +6,8 @@ use planner::names::DYNAMIC_CFG_KEY;
 use planner::observed::inventory::Kind;
 
 use super::{World, key, never_syncs};
-use crate::ensemble::Voting;
-use crate::source::{Follower, attempt};
+use crate::world::ensemble::Voting;
+use crate::world::source::{Follower, attempt};
 
 /// The interval at which a kubelet refreshes a ConfigMap volume by itself.
 const REFRESH_SECONDS: i64 = 60;

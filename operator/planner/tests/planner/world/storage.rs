@@ -12,7 +12,7 @@ use planner::observed::inventory::{Kind, ObjectKey, ObjectVersion, Observed};
 use serde_json::Value;
 
 use super::{ApiRead, World, key};
-use crate::ensemble::is_observer;
+use crate::world::ensemble::is_observer;
 
 impl World {
     /// Returns why a policy refuses the PVC or the claim template `claim`, if it does.

@@ -19,7 +19,7 @@ use planner::plan::tls::tls_stages::needs_certificates;
 use serde_json::{Value, json};
 
 use super::{World, key};
-use crate::pki::{PodTls, Ports};
+use crate::world::pki::{PodTls, Ports};
 
 /// The seconds between two refreshes of a Secret volume, unless its pod changes.
 const REFRESH_SECONDS: i64 = 70;

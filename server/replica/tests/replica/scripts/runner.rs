@@ -326,8 +326,8 @@ impl goldenscript::Runner for Runner {
 #[test]
 fn scripts_match_their_golden_output() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/scripts");
-    let mut paths: Vec<_> =
-        std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let list = |path: &Path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    let mut paths: Vec<_> = list(&directory).flat_map(|subject| list(&subject)).collect();
     paths.sort();
     assert!(paths.len() >= 24, "too few scripts in {}", directory.display());
     for path in paths {

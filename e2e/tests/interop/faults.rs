@@ -1,0 +1,11 @@
+//! Ensembles under network, process and disk faults, heavy workloads and abusive clients.
+
+mod abuse;
+mod failover;
+mod held_connections;
+mod leases;
+mod limits;
+mod linearizability;
+mod locks;
+mod network_faults;
+mod stalled_disk;

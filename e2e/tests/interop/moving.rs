@@ -1,0 +1,7 @@
+//! Moving from Apache ZooKeeper to zab-server and back: in place, and through a standby.
+
+mod data_directories;
+mod migration;
+mod older_zookeepers;
+mod running_zookeeper;
+mod standby;

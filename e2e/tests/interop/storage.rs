@@ -1,0 +1,10 @@
+//! A server's data when it is backed up, copied, cleaned up, damaged or restored.
+
+mod backup;
+mod cleanup_scripts;
+mod copies;
+mod disks;
+mod other_histories;
+mod procedures;
+mod restore_files;
+mod wrong_data;

@@ -1,0 +1,7 @@
+//! Tests when servers restart: drains, maintenance windows, and changes that wait.
+
+mod drains;
+mod missing_objects;
+mod schedules;
+mod waiting_changes;
+mod windows;

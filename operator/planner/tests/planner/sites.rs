@@ -1,0 +1,5 @@
+//! Tests ensembles that span several Kubernetes clusters.
+
+pub(crate) mod multi_site;
+
+mod site_faults;

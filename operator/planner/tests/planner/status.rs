@@ -1,0 +1,4 @@
+//! Tests the conditions in the status.
+
+mod conditions;
+pub(crate) mod stalls;

@@ -1,0 +1,143 @@
+//! Reads the Secrets with an ensemble's certificates, and completes the writes of them with the
+//! private keys that plans lack.
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::{Api, Client};
+use planner::error::ObserveError;
+use planner::model::desired::Desired;
+use planner::names::{self, CA_KEY, CA_PRIVATE_KEY, CERTIFICATE_KEY, KEY_STORE_KEY, PRIVATE_KEY};
+use planner::objects::{self, Object};
+use planner::observed::certificates::{CertificateSource, Certificates, required_names};
+use planner::observed::inventory::Observed;
+use planner::outcome::FailureKind;
+use planner::plan::step::{CertificateWrite, Issue, Keys};
+use secrecy::ExposeSecret as _;
+use serde_json::{Value, json};
+
+use crate::error::StepError;
+use crate::kubernetes::api_server::with_timeout;
+use crate::pki::authority::{self, KeyAndCertificate};
+use crate::pki::certificate_check::{inspect, key_store, value};
+
+/// Returns the API resource of cert-manager's Certificates.
+pub fn request_resource() -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk("cert-manager.io", "v1", "Certificate"))
+}
+
+/// Reads the certificates of the ensemble.
+///
+/// # Errors
+/// Fails if a request fails.
+pub async fn read(client: &Client, desired: &Desired) -> Observed<Certificates> {
+    let api: Api<Secret> = Api::namespaced(client.clone(), &desired.namespace);
+    let required = required_names(desired);
+    let get = async |name: Option<&str>| -> Observed<_> {
+        let Some(name) = name else { return Ok(None) };
+        let secret = with_timeout(api.get_opt(name)).await?;
+        Ok(secret.map(|secret| inspect(&secret, &required)))
+    };
+    let (mounted, (kind, source)) =
+        (names::tls_secret(&desired.name), CertificateSource::of(desired));
+    let client_ca = desired.tls.as_ref().and_then(|tls| tls.client.ca_secret_name.as_deref());
+    let (mounted, source, client_ca, request) = futures::join!(
+        get(Some(&mounted)),
+        get(Some(&source)),
+        get(client_ca),
+        request(client, desired, kind),
+    );
+    Ok(Certificates {
+        mounted: mounted?,
+        source: source?,
+        client_ca: client_ca?,
+        request: request?,
+    })
+}
+
+/// Reads the cert-manager Certificate. With another source it is only read to be deleted, so a
+/// failure does not count.
+async fn request(
+    client: &Client,
+    desired: &Desired,
+    source: CertificateSource,
+) -> Observed<Option<Value>> {
+    let api: Api<DynamicObject> =
+        Api::namespaced_with(client.clone(), &desired.namespace, &request_resource());
+    match with_timeout(api.get(&names::issued_certificate(&desired.name))).await {
+        Ok(object) => serde_json::to_value(object)
+            .map(Some)
+            .map_err(|error| ObserveError::Invalid(error.to_string())),
+        Err(error) if error.status().is_some_and(|status| status.code == 404) => Ok(None),
+        Err(_) if source != CertificateSource::CertManager => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the Secret of `write` with its private keys. `cluster` is the name of the ensemble.
+///
+/// # Errors
+/// Fails if the Secret with the keys has changed since it was checked, or no certificate can be
+/// issued.
+pub async fn with_keys(
+    api: &Api<Secret>,
+    cluster: &str,
+    write: &CertificateWrite,
+) -> Result<Object, StepError> {
+    let refused = |message: String| StepError::new(FailureKind::Refused, message);
+    let mut object = write.object.clone();
+    match &write.keys {
+        Keys::Keep => {}
+        Keys::Copy(source) => {
+            let store = key_store(&unchanged(api, source).await?)
+                .map_err(|error| refused(format!("{error:#}")).caused_by(error))?;
+            let text = String::from_utf8_lossy(store.expose_secret());
+            object.value["stringData"][KEY_STORE_KEY] = json!(text);
+        }
+        Keys::Issue(request) => {
+            let stored = match request.new_ca_days {
+                Some(_) => Secret::default(),
+                None => unchanged(api, &object.value).await?,
+            };
+            object.value["stringData"] = issued(&stored, cluster, request, Timestamp::now())
+                .map_err(|error| {
+                    refused(format!("failed to issue a certificate: {error}")).caused_by(error)
+                })?;
+        }
+    }
+    Ok(object)
+}
+
+/// Returns the data of the CA's Secret after `request`. `stored` has the existing CA.
+///
+/// # Errors
+/// Fails if the CA cannot be parsed, or a name is invalid.
+pub fn issued(
+    stored: &Secret,
+    cluster: &str,
+    request: &Issue,
+    now: Timestamp,
+) -> Result<Value, rcgen::Error> {
+    let text = |key| String::from_utf8_lossy(value(stored, key).unwrap_or_default()).into_owned();
+    let signer = match request.new_ca_days {
+        Some(days) => authority::create(cluster, days, now)?,
+        None => KeyAndCertificate { key: text(CA_PRIVATE_KEY).into(), certificate: text(CA_KEY) },
+    };
+    let own = authority::issue(&signer, &names::client_service(cluster), request, now)?;
+    Ok(json!({
+        CA_KEY: signer.certificate,
+        CA_PRIVATE_KEY: signer.key.expose_secret(),
+        CERTIFICATE_KEY: own.certificate,
+        PRIVATE_KEY: own.key.expose_secret(),
+    }))
+}
+
+/// Reads the Secret `observed` again. Fails if it has changed, because its keys are then unchecked.
+async fn unchanged(api: &Api<Secret>, observed: &Value) -> Result<Secret, StepError> {
+    let name = observed["metadata"]["name"].as_str().unwrap_or_default();
+    let secret = with_timeout(api.get(name)).await?;
+    if secret.metadata.resource_version != Some(objects::version(observed).resource_version) {
+        return Err(StepError::new(FailureKind::Transient, format!("Secret {name} has changed")));
+    }
+    Ok(secret)
+}
