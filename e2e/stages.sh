@@ -99,7 +99,7 @@ why_not() { # STAGE: prints why this host cannot run the stage, or nothing
     helm4 | integrations) needs=(lab micromamba jq) ;;
     macos) needs=(micromamba) ;;
     integrations_vet) needs=(go) ;;
-    curator | recipes | differential | disks) needs=(javac mvn) ;;
+    curator | recipes | differential | disks | previous_zookeeper) needs=(javac mvn) ;;
     apache) needs=(Linux namespaces javac mvn) ;;
     elections) needs=(javac mvn python3 g++ krb5-config go) ;;
     applications) needs=(Linux javac mvn clickhouse-server python3 g++ krb5-config) ;;
@@ -391,6 +391,10 @@ stage_interop() { # zab-server with Apache ZooKeeper, kazoo, ClickHouse and prom
   run_test interop --test-threads=2 --skip abuse:: --skip curator:: --skip stalled_disk:: --skip leases:: \
     --skip disks::
   run_test properties
+}
+stage_previous_zookeeper() { # mixed ensembles and migrations with the previous series of Apache ZooKeeper
+  use_optimized_server
+  APACHE_RELEASE=previous run_test interop --test-threads=2 java_ensemble:: migration::
 }
 stage_disks() { # copied, emptied and restored data directories, and the commands in the servers' messages
   use_optimized_server

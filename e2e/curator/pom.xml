@@ -33,7 +33,8 @@
       <version>5.9.0</version>
       <type>test-jar</type>
     </dependency>
-    <!-- The client of all runs, and the server of a run without the adapter. -->
+    <!-- The client of all runs, and the server of a run without the adapter. Curator's test server
+         uses internal classes of ZooKeeper, so this is the series for which Curator is built. -->
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper</artifactId>

@@ -204,9 +204,9 @@ async fn run_member(
     // Binding may retry for as long as `electionPortBindRetry` allows.
     let peers = unless_stopped(&mut shutdown, BINDING, start).await;
     let Some(peers) = peers.transpose()? else { return Ok(()) };
-    let client = client_address(&config, members.as_ref());
+    let (client, secure) = client_addresses(&config, members.as_ref());
     let tls = client_tls(&certificates, &recovered.tree);
-    let bind = BoundPorts::bind(&config.process, &client, tls);
+    let bind = BoundPorts::bind(&config.process, &client, secure.as_ref(), tls);
     let Some(bound) = unless_stopped(&mut shutdown, BINDING, bind).await else { return Ok(()) };
     let bound = bound?;
 
@@ -367,10 +367,13 @@ fn log_memory_budget(config: &Config, replica_config: &replica::Config) {
     MemoryBudget::new(config, members).log();
 }
 
-/// Returns the client address in this server's `server.N` line, or else the one from `clientPort`.
-fn client_address(config: &Config, members: Option<&StartupMembers>) -> HostPort {
-    let own = members.and_then(|members| config.bound_client_address(&members.own));
-    own.unwrap_or_else(|| config.process.client.clone())
+/// Returns the client addresses in this server's `server.N` line, or else those from the keys.
+fn client_addresses(
+    config: &Config,
+    members: Option<&StartupMembers>,
+) -> (HostPort, Option<HostPort>) {
+    let own = members.and_then(|members| config.bound_client_addresses(&members.own));
+    own.unwrap_or_else(|| (config.process.client.clone(), config.process.tls.secure_client.clone()))
 }
 
 /// Shuts down gracefully on the first signal, and immediately on the second. Restarts the process

@@ -10,15 +10,20 @@ use anyhow::{Context as _, Result, ensure};
 use crate::scratch::lock_cache_entry;
 
 /// The Apache ZooKeeper version. It must match `e2e/java/pom.xml`.
-pub const VERSION: &str = "3.9.6";
+pub const VERSION: &str = "3.10.0";
+
+/// The newest tested release of the previous series. It must match `e2e/java/previous-pom.xml`.
+pub const PREVIOUS_VERSION: &str = "3.9.7";
 
 /// The last release of each earlier series.
-pub const OLDER_VERSIONS: [&str; 5] = ["3.4.14", "3.5.10", "3.6.4", "3.7.1", "3.8.4"];
+pub const OLDER_VERSIONS: [&str; 6] =
+    ["3.4.14", "3.5.10", "3.6.4", "3.7.1", "3.8.4", PREVIOUS_VERSION];
 
 /// The main class of the server.
 pub const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
-/// The `zoo.cfg` line that makes a server export Prometheus metrics on its HTTP port.
+/// The `zoo.cfg` line that makes a server export Prometheus metrics on its HTTP port. Only the
+/// jars of [`PREVIOUS_VERSION`] include that provider.
 pub const PROMETHEUS_PROVIDER: &str =
     "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
 
@@ -34,11 +39,16 @@ pub const LOGBACK: &str = r#"<configuration>
 </configuration>
 "#;
 
-/// Returns the directory with the Apache ZooKeeper jars, downloading them on first use.
+/// Returns the directory with the Apache ZooKeeper jars, downloading them on first use. With
+/// `APACHE_RELEASE=previous`, they are those of [`PREVIOUS_VERSION`].
 ///
 /// # Errors
 /// Fails if `java` or `mvn` is missing, or if the download fails.
 pub fn jars() -> Result<PathBuf> {
+    if let Some(release) = std::env::var_os("APACHE_RELEASE") {
+        ensure!(release == "previous", "APACHE_RELEASE: expected `previous`, found {release:?}");
+        return release_jars(PREVIOUS_VERSION);
+    }
     jars_of(&format!("zookeeper-{VERSION}"), include_str!("../../java/pom.xml"))
 }
 
@@ -47,7 +57,10 @@ pub fn jars() -> Result<PathBuf> {
 /// # Errors
 /// As [`jars`].
 pub fn release_jars(version: &str) -> Result<PathBuf> {
-    let pom = include_str!("../../java/older-pom.xml").replace("VERSION", version);
+    let pom = match version {
+        PREVIOUS_VERSION => include_str!("../../java/previous-pom.xml").to_owned(),
+        _ => include_str!("../../java/older-pom.xml").replace("VERSION", version),
+    };
     jars_of(&format!("zookeeper-{version}"), &pom)
 }
 
@@ -61,7 +74,7 @@ pub fn jars_of(name: &str, pom: &str) -> Result<PathBuf> {
     pom.hash(&mut hasher);
     let (jars, _lock) = lock_cache_entry(&format!("{name}-{:016x}", hasher.finish()))?;
     if !jars.is_dir() {
-        ensure_runs("java", "-version", "install Java 11 or later")?;
+        ensure_runs("java", "-version", "install Java 17 or later")?;
         fetch(&jars, pom)?;
     }
     Ok(jars)

@@ -10,12 +10,15 @@ pub struct TlsStatus {
     pub client: Option<StoreStatus>,
     /// The `ssl.quorum.` stores.
     pub quorum: Option<StoreStatus>,
+    /// The `metricsProvider.ssl.` stores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metrics: Option<StoreStatus>,
 }
 
 impl TlsStatus {
     /// Returns each store that is in use, with its name.
     pub fn stores(&self) -> impl Iterator<Item = (&'static str, &StoreStatus)> {
-        let all = [("client", &self.client), ("quorum", &self.quorum)];
+        let all = [("client", &self.client), ("quorum", &self.quorum), ("metrics", &self.metrics)];
         all.into_iter().filter_map(|(name, store)| Some((name, store.as_ref()?)))
     }
 }

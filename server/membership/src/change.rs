@@ -156,7 +156,7 @@ fn apply_incremental(
         };
         let number = key.rsplit('.').next().unwrap_or(key);
         let (id, member) = read_member(number, value)?;
-        if member.client.is_none() {
+        if member.client_addresses().next().is_none() {
             return Err(MembershipError::bad_arguments(format!(
                 "server.{id}: the clientPort is missing"
             )));
@@ -178,9 +178,8 @@ fn find_address_conflict(servers: &BTreeMap<ServerId, Member>) -> Option<String>
     let mut taken: BTreeMap<(String, u16), ServerId> = BTreeMap::new();
     for (id, member) in servers {
         let peer_addresses = [member.quorum_addresses(), member.election_addresses()].concat();
-        if let Some(client) = &member.client
-            && peer_addresses.iter().any(|it| overlap(it, client))
-        {
+        let is_taken = |client: &&HostPort| peer_addresses.iter().any(|peer| overlap(peer, client));
+        if let Some(client) = member.client_addresses().find(is_taken) {
             return Some(format!(
                 "server.{id} uses {client} as both its client address and a quorum or election \
                  address"
@@ -188,7 +187,7 @@ fn find_address_conflict(servers: &BTreeMap<ServerId, Member>) -> Option<String>
         }
         // As in Apache ZooKeeper, members may share a loopback or wildcard address, because each
         // may have its own network namespace.
-        let addresses = peer_addresses.into_iter().chain(member.client.clone());
+        let addresses = peer_addresses.into_iter().chain(member.client_addresses().cloned());
         for address in addresses.filter(|it| !is_host_local(it)) {
             let key = (address.host.to_ascii_lowercase(), address.port);
             match taken.insert(key, *id) {

@@ -1,5 +1,6 @@
 //! One member line: `server.N=host:quorumPort:electionPort[:role][;[clientAddress:]clientPort]`. A
-//! server with several addresses separates them with `|`.
+//! server with several addresses separates them with `|`. A second `;` precedes the address for
+//! clients with TLS, and the first client address may then be empty.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -59,6 +60,8 @@ pub struct Member {
     pub membership: Membership,
     /// The client address, if the line has one.
     pub client: Option<HostPort>,
+    /// The address for clients with TLS, if the line has one.
+    pub secure_client: Option<HostPort>,
 }
 
 /// One network address of a member, with its two peer ports.
@@ -80,9 +83,14 @@ impl Member {
     pub fn parse(text: &str) -> Result<Self, MembershipError> {
         let mut parts = text.trim_end_matches([';', ' ', '\t']).split(';').map(str::trim);
         let addresses = parts.next().unwrap_or_default();
-        let client = parts.next().map(parse_client).transpose()?;
+        let mut client_address = |name| {
+            let part = parts.next().filter(|part| !part.is_empty());
+            part.map(|part| parse_client(name, part)).transpose()
+        };
+        let client = client_address("clientPort")?;
+        let secure_client = client_address("secureClientPort")?;
         if parts.next().is_some() {
-            return Err(invalid("a second ';' (secure client port) is not supported"));
+            return Err(invalid("a ';' follows the secureClientPort"));
         }
         let mut membership = None;
         let mut found = Vec::new();
@@ -99,7 +107,12 @@ impl Member {
             (Bracketed(&it.host).to_string().replace(['[', ']'], ""), it.clone())
         });
         let membership = membership.unwrap_or(Membership::Voter);
-        Ok(Self { addresses: found, membership, client })
+        Ok(Self { addresses: found, membership, client, secure_client })
+    }
+
+    /// Returns the addresses on which the member accepts clients, with or without TLS.
+    pub fn client_addresses(&self) -> impl Iterator<Item = &HostPort> {
+        self.client.iter().chain(&self.secure_client)
     }
 
     /// Returns the addresses on which the member accepts learners.
@@ -136,9 +149,11 @@ impl fmt::Display for Member {
             Membership::Voter => ":participant",
             Membership::Observer => ":observer",
         })?;
-        match &self.client {
-            Some(client) => write!(f, ";{client}"),
-            None => Ok(()),
+        match (&self.client, &self.secure_client) {
+            (Some(client), Some(secure)) => write!(f, ";{client};{secure}"),
+            (Some(client), None) => write!(f, ";{client}"),
+            (None, Some(secure)) => write!(f, ";;{secure}"),
+            (None, None) => Ok(()),
         }
     }
 }
@@ -204,15 +219,13 @@ fn split_host(text: &str) -> Result<(String, &str), MembershipError> {
     Ok((host.trim().to_owned(), rest))
 }
 
-fn parse_client(text: &str) -> Result<HostPort, MembershipError> {
+fn parse_client(name: &str, text: &str) -> Result<HostPort, MembershipError> {
     match text.rsplit_once(':') {
         // As in Apache ZooKeeper, a port without a host means all local addresses.
-        None => {
-            Ok(HostPort { host: WILDCARD_HOST.to_owned(), port: parse_port("clientPort", text)? })
-        }
+        None => Ok(HostPort { host: WILDCARD_HOST.to_owned(), port: parse_port(name, text)? }),
         Some(_) => {
             let (host, port) = split_host(text)?;
-            Ok(HostPort { host, port: parse_port("clientPort", port.trim())? })
+            Ok(HostPort { host, port: parse_port(name, port.trim())? })
         }
     }
 }
@@ -238,6 +251,8 @@ mod tests {
             ("[fd00::1]:1:2;[::]:3", "[fd00:0:0:0:0:0:0:1]:1:2:participant;[0:0:0:0:0:0:0:0]:3"),
             ("[fe80::a%eth0]:1:2", "[fe80::a%eth0]:1:2:participant"),
             ("b:1:2|a:3:4:observer;5", "a:3:4|b:1:2:observer;0.0.0.0:5"),
+            ("a:1:2;3;b:4", "a:1:2:participant;0.0.0.0:3;b:4"),
+            ("a:1:2;;4", "a:1:2:participant;;0.0.0.0:4"),
             (" a : 1 : 2 : ; 3 ;", "a:1:2:participant;0.0.0.0:3"),
         ] {
             let member = Member::parse(line).unwrap();
@@ -270,7 +285,8 @@ mod tests {
             ("zk1:1:2:observer|zk2:1:2:participant", "its addresses have different roles"),
             ("[::1:1:2", "a ']' is missing"),
             ("::1:1:2", "the host is missing"),
-            ("a:1:2;3;4", "a second ';' (secure client port) is not supported"),
+            ("a:1:2;3;x", "the secureClientPort is \"x\""),
+            ("a:1:2;3;4;5", "a ';' follows the secureClientPort"),
         ] {
             assert_eq!(Member::parse(line), Err(invalid(reason)), "{line}");
         }

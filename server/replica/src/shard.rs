@@ -67,13 +67,14 @@ pub use self::io::{ConnectionStatus, Micros, ProtocolError, Received};
 pub use self::limits::{Limits, Load, SharedUsage, TIMER_CALLS_PER_TICK};
 pub use self::state::notices::{LastContact, Notice};
 pub use self::state::samples::{Caller, Exchange, Sample, Subject};
-pub use self::stats::latency::{Histogram, OperationLatencies};
+pub use self::stats::latency::{Histogram, Operation, OperationLatencies};
 pub use self::stats::tally::{Activity, NamespaceTallies, Tally};
 pub use self::stats::{
     ClosedForMemory, ConnectionCounters, ConnectionMemory, ConnectionTraffic, Counters,
     WatchCursor, WatchPage,
 };
 pub use crate::io::DRAIN_STEPS;
+pub use crate::reads::read_budget::MultiReadLimits;
 
 /// A set of client connections, with their watches and pending requests.
 #[derive(Debug)]

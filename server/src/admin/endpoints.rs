@@ -94,7 +94,7 @@ pub(crate) async fn serve_waiting_http(
     monitor: Rc<Monitor>,
     reason: WaitReason,
 ) -> anyhow::Result<()> {
-    if config.process.tls.http != TlsMode::Off {
+    if config.process.tls.http != TlsMode::Off || config.process.tls.https.is_some() {
         monitor.watch_certificates(Certificates::start(config, id)?);
     }
     let certificates = monitor.certificates();
@@ -103,6 +103,24 @@ pub(crate) async fn serve_waiting_http(
 }
 
 async fn serve_endpoints(
+    config: &Config,
+    certificates: &Certificates,
+    status: impl AsyncFn(Statistics) -> ServerStatus + Clone + 'static,
+    admin: Option<&Rc<AdminServer>>,
+) -> anyhow::Result<()> {
+    if let Some((port, context)) =
+        config.process.tls.https.as_ref().zip(certificates.metrics.clone())
+    {
+        let listener = Listener::bind(slice::from_ref(&port.address), HTTP_BACKLOG).await;
+        let listener = listener.context("metricsProvider.httpsPort")?;
+        let client_auth = port.settings.client_auth;
+        let https = Https { context, client_auth, allows_plain: port.allows_plain };
+        spawn_endpoints(config, listener, Some(https), status.clone(), status_page::at_root());
+    }
+    serve_http_port(config, certificates, status, admin).await
+}
+
+async fn serve_http_port(
     config: &Config,
     certificates: &Certificates,
     status: impl AsyncFn(Statistics) -> ServerStatus + 'static,
@@ -125,12 +143,23 @@ async fn serve_endpoints(
         }
         Err(error) => return Err(error).context("metricsProvider.httpPort"),
     };
-    let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
     let mut other_paths = shared_routes(admin).await;
     // With `admin.commandURL=/`, the AdminServer lists its commands at `/`.
     if !admin.is_some_and(|admin| admin.settings.command_url.is_empty()) {
         other_paths = other_paths.merge(status_page::at_root());
     }
+    spawn_endpoints(config, listener, https, status, other_paths);
+    Ok(())
+}
+
+fn spawn_endpoints(
+    config: &Config,
+    listener: Listener,
+    https: Option<Https>,
+    status: impl AsyncFn(Statistics) -> ServerStatus + 'static,
+    other_paths: Router,
+) {
+    let timeout = Duration::from_millis(config.process.liveness_timeout_ms);
     tokio::task::spawn_local(async move {
         if let Err(error) = http::serve(listener, https, timeout, status, other_paths).await {
             tracing::error!(
@@ -139,7 +168,6 @@ async fn serve_endpoints(
             );
         }
     });
-    Ok(())
 }
 
 /// Returns how the port of the HTTP endpoints uses TLS. `admin` is the AdminServer if it shares the

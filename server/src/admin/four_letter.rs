@@ -174,9 +174,7 @@ fn envi(output: &mut Output) {
 
 async fn conf(sources: &Sources, status: &ServerStatus, output: &mut Output) {
     let [data, log] = sources.directories().await;
-    let (client, secure) =
-        (sources.client_address(status), &sources.config.process.tls.secure_client);
-    let ClientAddresses { plain, secure } = ClientAddresses::new(client, secure.as_ref());
+    let ClientAddresses { plain, secure } = sources.client_addresses(status);
     let [plain, secure] = [plain, secure].map(|address| address.map_or(-1, |it| it.port.into()));
     writeln!(output, "clientPort={plain}\nsecureClientPort={secure}");
     writeln!(output, "dataDir={}\ndataDirSize={}", data.path.display(), data.bytes);

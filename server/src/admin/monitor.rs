@@ -496,6 +496,7 @@ impl Monitor {
             sites,
             znodes: tree.node_count() as u64,
             ephemerals: tree.ephemeral_count() as u64,
+            ttl_changes: tree.ttl_changes(),
             data_bytes: tree.data_size(),
             value_bytes_max: tree.largest(ZnodePart::Value).map_or(0, |it| it.0 as u64),
             child_list_bytes_max: tree.largest(ZnodePart::ChildList).map_or(0, |it| it.0 as u64),

@@ -14,6 +14,7 @@ use super::client_journal::ClientJournal;
 use super::output::Disconnected;
 use crate::admin::monitor::Monitor;
 use crate::clients::inspector::ShardInspector;
+use crate::clients::ports::ClientAddresses;
 use crate::config::Config;
 use crate::core_loop::CoreHandle;
 use crate::monitoring::status::{ServerStatus, Serving};
@@ -149,6 +150,16 @@ impl Sources {
     pub(crate) fn client_address<'a>(&'a self, status: &'a ServerStatus) -> &'a HostPort {
         let own = self.own_member(status).and_then(|own| own.client.as_ref());
         own.unwrap_or(&self.config.process.client)
+    }
+
+    /// Returns the addresses for plaintext and for TLS, which a reconfiguration can change.
+    pub(crate) fn client_addresses(&self, status: &ServerStatus) -> ClientAddresses {
+        let bound = self.own_member(status).and_then(|own| self.config.bound_client_addresses(own));
+        if let Some((client, secure)) = bound {
+            return ClientAddresses::new(&client, secure.as_ref());
+        }
+        let secure = self.config.process.tls.secure_client.as_ref();
+        ClientAddresses::new(self.client_address(status), secure)
     }
 }
 

@@ -33,8 +33,7 @@ pub(super) async fn print(sources: &Sources, has_admin: bool) {
         key == keys::CLIENT_PORT_ADDRESS.name || key.starts_with("server.") && value.contains(';')
     });
     let status = sources.monitor.status();
-    let ClientAddresses { plain, secure } =
-        ClientAddresses::new(sources.client_address(&status), process.tls.secure_client.as_ref());
+    let ClientAddresses { plain, secure } = sources.client_addresses(&status);
     for address in plain.into_iter().chain(secure) {
         let name = if address.is_wildcard() && !has_address { address.host.as_str() } else { "" };
         lines.push(format!("binding to port {name}/{address}"));

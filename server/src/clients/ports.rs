@@ -1,4 +1,4 @@
-//! The two client ports: the one that a reconfiguration can move, and `secureClientPort`.
+//! The two client ports: one for plaintext, and one for TLS. A reconfiguration can move both.
 
 use std::{io, slice};
 
@@ -36,6 +36,21 @@ impl ClientAddresses {
         };
         Self { plain: plain.cloned(), secure: secure.cloned() }
     }
+
+    /// Drops the address for TLS if its port would have no certificate.
+    fn usable_with(mut self, secure: &Transport) -> Self {
+        if matches!(secure, Transport::Plaintext)
+            && let Some(address) = self.secure.take()
+        {
+            tracing::error!(
+                %address,
+                "the TLS port in this server's server.N line stays closed, because the server \
+                 started without TLS for clients; set ssl.keyStore.location, put the line into the \
+                 configuration file, and restart the server"
+            );
+        }
+        self
+    }
 }
 
 /// The client ports of a server, which are bound but accept no connection yet.
@@ -48,7 +63,6 @@ pub struct BoundPorts {
 pub struct ClientPorts {
     plain: Port,
     secure: Port,
-    configured_secure: Option<HostPort>,
 }
 
 struct Port {
@@ -60,19 +74,19 @@ struct Port {
 }
 
 impl BoundPorts {
-    /// Binds `client` and `secureClientPort`. `context` holds the `ssl.` stores.
+    /// Binds `client` and `secure_client`. `context` holds the `ssl.` stores.
     ///
     /// # Errors
     /// If an address cannot be bound, or TLS is configured without a `context`.
     pub async fn bind(
         config: &ProcessConfig,
         client: &HostPort,
+        secure_client: Option<&HostPort>,
         context: Option<&tls::Context>,
     ) -> anyhow::Result<Self> {
-        let configured_secure = config.tls.secure_client.clone();
         let is_unified = config.tls.client_port_unification;
         let (mut plain, mut secure) = (Transport::Plaintext, Transport::Plaintext);
-        if is_unified || configured_secure.is_some() {
+        if config.tls.serves_clients {
             let context =
                 context.context("a client port uses TLS, but ssl.keyStore is not loaded")?;
             let handshakes = TlsHandshakes::start(context.clone())
@@ -82,7 +96,7 @@ impl BoundPorts {
             }
             secure = Transport::Secure(handshakes);
         }
-        let addresses = ClientAddresses::new(client, configured_secure.as_ref());
+        let addresses = ClientAddresses::new(client, secure_client).usable_with(&secure);
         let backlog = config.client_backlog;
         let port = |address, transport| Port { address, transport, backlog, accepting: None };
         let (plain, secure) = (port(addresses.plain, plain), port(addresses.secure, secure));
@@ -90,7 +104,7 @@ impl BoundPorts {
             bind(plain.address.as_ref(), backlog).await.context("clientPort")?,
             bind(secure.address.as_ref(), backlog).await.context("secureClientPort")?,
         ];
-        Ok(Self { ports: ClientPorts { plain, secure, configured_secure }, listeners })
+        Ok(Self { ports: ClientPorts { plain, secure }, listeners })
     }
 
     /// Starts accepting clients. Must run on a `LocalSet`.
@@ -112,10 +126,15 @@ impl BoundPorts {
 }
 
 impl ClientPorts {
-    /// Follows a new client address in this server's `server.N` line. If that cannot be bound, the
+    /// Follows new client addresses in this server's `server.N` line. If one cannot be bound, the
     /// old address stays in use and the next call retries.
-    pub async fn rebind(&mut self, acceptor: &Acceptor<impl CoreSink>, client: &HostPort) {
-        let addresses = ClientAddresses::new(client, self.configured_secure.as_ref());
+    pub async fn rebind(
+        &mut self,
+        acceptor: &Acceptor<impl CoreSink>,
+        client: &HostPort,
+        secure: Option<&HostPort>,
+    ) {
+        let addresses = ClientAddresses::new(client, secure).usable_with(&self.secure.transport);
         self.plain.rebind(acceptor, addresses.plain).await;
         self.secure.rebind(acceptor, addresses.secure).await;
     }

@@ -17,10 +17,11 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use membership::{Members, properties};
+use membership::{Member, Members, properties};
 use zab::ServerId;
 
 use super::keys;
+use super::keys::security_keys::SECURE_CLIENT_PORT;
 
 /// Writes the current configuration, and the proposed one if any, next to `file`.
 ///
@@ -51,7 +52,7 @@ pub fn write(
     let Some(own) = current.servers().get(&id) else { return Ok(()) };
     let dynamic = with_suffix(&file, &format!(".dynamic.{:x}", current.version().0));
     let before = fs::read(&file)?;
-    let after = edited(&before, &dynamic, own.client.is_some())?;
+    let after = edited(&before, &dynamic, own)?;
     let found = fs::read(&dynamic).ok().and_then(|text| Members::read(&text).ok());
     if found.is_none_or(|found| found.dynamic_file_text() != current.dynamic_file_text()) {
         replace(&dynamic, current.dynamic_file_text().as_bytes())?;
@@ -86,7 +87,7 @@ fn names_dynamic_file(file: &[u8]) -> bool {
 
 /// Returns `file` without the keys that have moved to `dynamic`, and with `dynamicConfigFile` set
 /// to that path. All other lines, including comments, are kept.
-fn edited(file: &[u8], dynamic: &Path, has_client: bool) -> io::Result<Vec<u8>> {
+fn edited(file: &[u8], dynamic: &Path, own: &Member) -> io::Result<Vec<u8>> {
     let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason);
     let path = dynamic.to_str().filter(|path| path.is_ascii() && !path.contains('\\'));
     let path =
@@ -96,7 +97,8 @@ fn edited(file: &[u8], dynamic: &Path, has_client: bool) -> io::Result<Vec<u8>> 
         let key = key.strip_prefix("zookeeper.").unwrap_or(key);
         let moved = ["server.", "group", "weight", keys::DYNAMIC_CONFIG_FILE.name, "peerType"];
         moved.iter().any(|start| key.starts_with(start))
-            || (has_client && key.starts_with(keys::CLIENT_PORT.name))
+            || (own.client.is_some() && key.starts_with(keys::CLIENT_PORT.name))
+            || (own.secure_client.is_some() && key.starts_with(SECURE_CLIENT_PORT.name))
     };
     let moved: BTreeSet<usize> =
         properties.iter().filter(|it| moved(it.key.trim())).map(|it| it.line).collect();

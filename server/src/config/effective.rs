@@ -41,6 +41,8 @@ pub(crate) fn effective_value(config: &Config, key: &Key) -> Option<String> {
         "clientPortListenBacklog" => process.client_backlog.to_string(),
         "globalOutstandingLimit" => process.outstanding_max.to_string(),
         "jute.maxbuffer" => process.frame_bytes_max.to_string(),
+        "multiRead.maxOps" => process.multi_read_operations_max.to_string(),
+        "multiRead.maxResponseBytes" => process.multi_read_bytes_max.to_string(),
         "snapCount" => process.snap_count.to_string(),
         "snapSizeLimitInKb" => (process.snap_bytes_max / 1024).to_string(),
         "preAllocSize" => (process.segment_bytes / 1024).to_string(),

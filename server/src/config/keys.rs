@@ -66,7 +66,8 @@ keys! {
         "`host:quorumPort:electionPort[:participant|observer][;[address:]clientPort]`"),
         Default::Unset,
         "A member of the ensemble. N is its server id, from 0 to 9223372036854775806. Put IPv6 \
-         addresses in brackets.");
+         addresses in brackets. A [TLS port](../server/tls.md#tls-ports-in-member-lines) may \
+         follow after a second `;`.");
     GROUP = Key::new("group.N", ValueType::Text("server ids separated by `:`"), Default::Unset,
         "A group of voters for hierarchical quorums. A quorum needs a majority of the weight in \
          a majority of the groups.");
@@ -126,6 +127,16 @@ keys! {
         Default::Number(0xf_ffff),
         "The maximum size of a client request.")
         .decoded("jute.maxbuffer");
+    MULTI_READ_OPS = Key::number("multiRead.maxOps", (0, INT_MAX, "operations, 0 = no limit"),
+        Default::Number(0),
+        "The maximum number of operations in a `multiRead`. A larger request fails with \
+         `BadArguments`.")
+        .on_underflow(OnUnderflow::UseMin).decoded("zookeeper.multiRead.maxOps");
+    MULTI_READ_BYTES = Key::number("multiRead.maxResponseBytes",
+        (0, BYTES_MAX, "bytes, 0 = no limit"), Default::Number(0),
+        "The maximum size of the data and the child names that a `multiRead` returns, with 4 more \
+         bytes for each name. A larger request fails with `BadArguments`.")
+        .on_underflow(OnUnderflow::UseMin).decoded("zookeeper.multiRead.maxResponseBytes");
     SNAP_COUNT = Key::number("snapCount", (2, INT_MAX, "transactions"), Default::Number(100_000),
         "The number of transactions between snapshots. Each server picks a threshold between \
          half of this value and all of it. If the key is not set, snapshots are also at least 5 s \
@@ -169,7 +180,8 @@ keys! {
          ZooKeeper's scripts use it.");
     HTTP_PORT = Key::number("metricsProvider.httpPort", (0, 65_535, "port, 0 = disabled"),
         Default::Number(7000),
-        "The port of the HTTP endpoints `/metrics`, `/livez`, `/readyz` and `/status`.");
+        "The port of the HTTP endpoints `/metrics`, `/livez`, `/readyz` and `/status`. The default \
+         does not apply if `metricsProvider.httpsPort` is set. 0 closes that port too.");
     HTTP_HOST = Key::new("metricsProvider.httpHost", ValueType::Text(HOST),
         Default::Described("all addresses"),
         "The address on which the HTTP endpoints listen.");

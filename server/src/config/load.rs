@@ -43,6 +43,15 @@ pub struct Config {
     pub warnings: Vec<String>,
     /// `dataDir` and `dataLogDir` as the first release reads them from the main file.
     pub(super) legacy_directories: BTreeMap<&'static str, Setting>,
+    /// The client addresses that [`Self::adopt`] took from this server's `server.N` line.
+    adopted: LineAddresses,
+}
+
+/// The client addresses in a `server.N` line on which its server listens.
+#[derive(Clone, Debug, Default)]
+struct LineAddresses {
+    client: Option<HostPort>,
+    secure: Option<HostPort>,
 }
 
 impl Config {
@@ -176,6 +185,7 @@ impl Config {
         let mut config = Self::interpret(settings, version, Host::detect())?;
         config.process.auth.jvm_properties = jvm_flags::properties(&options);
         config.warnings.extend(name_warning);
+        config.warnings.extend(config.process.tls.revocation_warning(&options));
         // An upgrade must not open a port in existing pods, where a sidecar may need it.
         let is_admin_key = |key: &str| key.trim_start_matches("zookeeper.").starts_with("admin.");
         if directives.is_some() && !config.process.entries.iter().any(|it| is_admin_key(&it.0)) {
@@ -209,7 +219,7 @@ impl Config {
         settings.check()?;
         let mut warnings = settings.take_warnings();
         let mut ensemble = EnsembleConfig::interpret(&settings, version)?;
-        let members = ensemble.members.as_ref().map_or(1, |it| it.servers().len());
+        let members = ensemble.members.as_ref();
         let mut process = ProcessConfig::interpret(&settings, host, members, &mut warnings)?;
         let standalone_allowed = settings.flag(&keys::STANDALONE_ENABLED)?;
         if ensemble.is_standalone() && !standalone_allowed {
@@ -224,9 +234,12 @@ impl Config {
         {
             warnings.push("only one server.N line is configured; running standalone".to_owned());
             ensemble.standalone_id = members.servers().keys().next().copied();
-            let alone = members.servers().values().next().and_then(|it| it.client.clone());
-            if let (Some(client), 0) = (alone, process.client.port) {
-                process.client = client;
+            let alone = members.servers().values().next().expect("there is one member");
+            if let (Some(client), 0) = (&alone.client, process.client.port) {
+                process.client = client.clone();
+            }
+            if let Some(secure) = &alone.secure_client {
+                process.tls.adopt_secure_client(secure.clone(), settings.file())?;
             }
         }
         let ids = ensemble.members.iter().flat_map(|it| it.servers().keys().copied());
@@ -244,6 +257,7 @@ impl Config {
             source: SourceSecurity::default(),
             warnings,
             legacy_directories: BTreeMap::new(),
+            adopted: LineAddresses::default(),
         })
     }
 
@@ -265,7 +279,11 @@ impl Config {
                 "peerType differs from the role in the server.N line; using the role in that line";
             tracing::warn!(server = %id, "{what}");
         }
-        if let Some(client) = self.bound_client_address(member) {
+        self.adopted = self.line_addresses(member);
+        if let Some(secure) = self.adopted.secure.clone() {
+            self.process.tls.adopt_secure_client(secure, &self.process.file)?;
+        }
+        if let Some(client) = self.adopted.client.clone() {
             let own = &self.process.client;
             if own.port != 0 && own.port != client.port {
                 let problem = format!(
@@ -296,15 +314,37 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the client address in `own`, this server's `server.N` line, unless it is only
-    /// advertised. An operator puts a host there only to advertise it.
+    /// Returns the client address and the address for TLS that apply while `own` is this server's
+    /// `server.N` line. Returns `None` if the line has no address on which the server listens.
+    ///
+    /// As in Apache ZooKeeper, a port closes when it leaves the line, unless it came from a key.
+    /// The port of the client address is then 0.
     #[must_use]
-    pub fn bound_client_address(&self, own: &Member) -> Option<HostPort> {
+    pub fn bound_client_addresses(&self, own: &Member) -> Option<(HostPort, Option<HostPort>)> {
+        let LineAddresses { client, secure } = self.line_addresses(own);
+        if client.is_none() && secure.is_none() {
+            return None;
+        }
+        let mut client_key = self.process.client.clone();
+        if self.adopted.client.is_some() {
+            client_key.port = 0;
+        }
+        let secure_key =
+            self.process.tls.secure_client.clone().filter(|_| self.adopted.secure.is_none());
+        Some((client.unwrap_or(client_key), secure.or(secure_key)))
+    }
+
+    /// Returns the client addresses in `own`, except those that are only advertised. An operator
+    /// puts a host there only to advertise it.
+    fn line_addresses(&self, own: &Member) -> LineAddresses {
         let is_advertised = |client: &HostPort| {
             self.process.advertises_client_address
                 || self.directives.is_some() && !client.is_wildcard() && self.accepts_clients()
         };
-        own.client.clone().filter(|client| !is_advertised(client))
+        LineAddresses {
+            client: own.client.clone().filter(|client| !is_advertised(client)),
+            secure: own.secure_client.clone().filter(|secure| !is_advertised(secure)),
+        }
     }
 
     /// Returns the quorum and election ports on which the operator tells this server to listen.

@@ -14,7 +14,7 @@ pub(super) mod memory;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use membership::HostPort;
+use membership::{HostPort, Members};
 use store::Compression;
 use tree::acl::Superuser;
 use zab::Membership;
@@ -64,6 +64,10 @@ pub struct ProcessConfig {
     pub memory: MemoryBudgets,
     /// `jute.maxbuffer`: the maximum size of a client frame, in bytes.
     pub frame_bytes_max: usize,
+    /// `multiRead.maxOps`: the maximum number of operations in a `multiRead`, or 0 for no limit.
+    pub multi_read_operations_max: usize,
+    /// `multiRead.maxResponseBytes`: the maximum size of its results, or 0 for no limit.
+    pub multi_read_bytes_max: usize,
     /// `quorumListenOnAllIPs`: the addresses on which the quorum and election ports listen.
     pub quorum_listen: QuorumListen,
     /// `zab.advertiseClientAddress`: whether the server ignores the client address in its own
@@ -98,7 +102,8 @@ pub struct ProcessConfig {
     pub admin: Option<AdminServer>,
     /// `4lw.commands.whitelist`: the enabled four-letter commands.
     pub four_letter_words: FourLetterWords,
-    /// `metricsProvider.httpHost` and `metricsProvider.httpPort`, or `None` if the port is 0.
+    /// `metricsProvider.httpHost` and `metricsProvider.httpPort`, or `None` if the port is 0 or
+    /// `metricsProvider.httpsPort` replaces it.
     pub http: Option<HttpPort>,
     /// `DigestAuthenticationProvider.superDigest` or `skipACL`: the clients that bypass ACLs.
     pub superuser: Option<Superuser>,
@@ -206,18 +211,17 @@ impl ProcessConfig {
         self.entries.iter().filter_map(|(key, it)| Some((property(key)?, it.clone()))).collect()
     }
 
-    /// Builds the process settings for one of `members` servers. Appends any warnings to
-    /// `warnings`.
+    /// Builds the process settings for one of `members`. Appends any warnings to `warnings`.
     pub(super) fn interpret(
         settings: &Settings,
         host: Host,
-        members: usize,
+        members: Option<&Members>,
         warnings: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let size = |key: &Key| Ok::<_, Error>(settings.number(key)? as usize);
         let memory = MemoryBudgets::interpret(settings, host, warnings)?;
         let shards = host.default_shards(memory.limit) as u64;
-        let queues = memory.queues(settings, members)?;
+        let queues = memory.queues(settings, members.map_or(1, |it| it.servers().len()))?;
         let features = Features::interpret(settings)?;
         let Some(data_dir) = directory(settings, &keys::DATA_DIR, warnings)? else {
             return Err(settings.missing(keys::DATA_DIR.name, &keys::DATA_DIR.expected()));
@@ -225,7 +229,9 @@ impl ProcessConfig {
         let data_log_dir = directory(settings, &keys::DATA_LOG_DIR, warnings)?;
         let super_digest = super_digest(settings, warnings);
         let admin = AdminServer::interpret(settings, warnings)?;
-        let tls = TlsConfig::interpret(settings, admin.as_ref().map(|it| it.tls), warnings)?;
+        let tls =
+            TlsConfig::interpret(settings, admin.as_ref().map(|it| it.tls), members, warnings)?;
+        let http = http_port(settings, &tls, warnings)?;
         Ok(Self {
             file: settings.file().to_owned(),
             entries: settings.iter().map(public_entry).collect(),
@@ -240,6 +246,8 @@ impl ProcessConfig {
             outstanding_bytes_max: queues.outstanding,
             memory,
             frame_bytes_max: size(&keys::JUTE_MAXBUFFER)?,
+            multi_read_operations_max: size(&keys::MULTI_READ_OPS)?,
+            multi_read_bytes_max: size(&keys::MULTI_READ_BYTES)?,
             quorum_listen: match settings.flag(&keys::QUORUM_LISTEN)? {
                 true => QuorumListen::All,
                 false => QuorumListen::OwnHost,
@@ -263,7 +271,7 @@ impl ProcessConfig {
                 (features, settings.flag(&keys::ALWAYS_SRVR)?),
                 warnings,
             ),
-            http: http_port(settings, warnings)?,
+            http,
             superuser: superuser(settings, super_digest.clone(), warnings),
             super_digest,
             empty_database: match settings.flag(&keys::DB_AUTOCREATE)? {
@@ -323,7 +331,16 @@ fn client(settings: &Settings, warnings: &mut Vec<String>) -> Result<HostPort, E
     Ok(HostPort { host, port: port.unwrap_or(0) as u16 })
 }
 
-fn http_port(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<HttpPort>, Error> {
+fn http_port(
+    settings: &Settings,
+    tls: &TlsConfig,
+    warnings: &mut Vec<String>,
+) -> Result<Option<HttpPort>, Error> {
+    if let Some(https) = &tls.https
+        && (https.allows_plain || settings.get(&keys::HTTP_PORT).is_none())
+    {
+        return Ok(None);
+    }
     let port = settings.number(&keys::HTTP_PORT)? as u16;
     let host = settings.host(&keys::HTTP_HOST, warnings);
     let address = HostPort { host, port };

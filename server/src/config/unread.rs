@@ -209,10 +209,13 @@ fn keys_of_variable(name: &str, value: &str) -> Vec<String> {
 }
 
 pub(super) fn concerns_security(key: &str) -> bool {
+    // These keys have no effect without `metricsProvider.httpsPort`.
+    if key.starts_with("metricsProvider.ssl.") {
+        return false;
+    }
     security_keys::ALL.iter().any(|known| known.name == key)
         || security_keys::has_free_suffix(key)
         || key.starts_with("ssl.")
-        || key == "metricsProvider.httpsPort"
         || ["admin.enableServer", "admin.serverAddress", "audit.enable"].contains(&key)
         || ["admin.restore.enabled", "admin.snapshot.enabled", keys::SUPER_DIGEST.name]
             .contains(&key)

@@ -9,6 +9,7 @@ mod series;
 mod digests;
 mod own;
 mod zookeeper_clients;
+mod zookeeper_operations;
 mod zookeeper_replication;
 
 mod table;

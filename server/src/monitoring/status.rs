@@ -250,6 +250,8 @@ pub struct TreeStatus {
     pub znodes: u64,
     /// The number of ephemeral znodes.
     pub ephemerals: u64,
+    /// The TTL znodes that were created and deleted.
+    pub ttl_changes: tree::TtlChanges,
     /// The total size of paths and data in bytes.
     pub data_bytes: u64,
     /// The highest sequence counter of any znode.

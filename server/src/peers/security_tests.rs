@@ -279,7 +279,7 @@ fn expired_certificate_is_refused() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
-fn certificate_of_another_member_is_refused() {
+fn certificate_of_another_member_is_refused_cve_2026_59969() {
     run(async {
         let server = Server::start(TLS).await;
         assert!(!server.admits(&server.peer_named(TWO), 3).await);

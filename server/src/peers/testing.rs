@@ -118,6 +118,7 @@ pub(super) fn member(quorum_port: u16, election_port: u16) -> Member {
         addresses: vec![Address { host: "127.0.0.1".to_owned(), quorum_port, election_port }],
         membership: Membership::Voter,
         client: None,
+        secure_client: None,
     }
 }
 

@@ -4,7 +4,7 @@
 //! that need a clock or a socket: connection counts (`clients::connection_slots`, `descriptors`,
 //! `handshake_slots`), timeouts (`clients::stream`) and CPU time (`client_share`).
 
-use replica::shard::{Limits, Load};
+use replica::shard::{Limits, Load, MultiReadLimits};
 
 use crate::config::{Config, MemoryLimit, ProcessConfig};
 use crate::runtime::random::random_u64;
@@ -33,12 +33,17 @@ const LOG_VOLUME_DIVISOR: u64 = 16;
 /// Returns the limits that all shards share.
 pub(crate) fn shard_limits(config: &Config) -> Limits {
     let (process, memory) = (&config.process, config.process.memory);
+    let or_unlimited = |limit| if limit == 0 { usize::MAX } else { limit };
     Limits {
         hash_seed: random_u64(),
         tick_ms: config.ensemble.tick_ms,
         is_standalone: config.ensemble.is_standalone(),
         holds_connections: process.hold_connections_ms > 0,
         frame_bytes_max: process.frame_bytes_max,
+        multi_read: MultiReadLimits {
+            operations: or_unlimited(process.multi_read_operations_max),
+            bytes: or_unlimited(process.multi_read_bytes_max),
+        },
         pending_per_server: Load {
             requests: process.outstanding_max,
             bytes: process.outstanding_bytes_max,

@@ -30,6 +30,8 @@ pub struct Certificates {
     pub client: Option<Context>,
     /// The `ssl.quorum.` stores, if a port uses them.
     pub quorum: Option<Context>,
+    /// The `metricsProvider.ssl.` stores, if `metricsProvider.httpsPort` is set.
+    pub metrics: Option<Context>,
     status: Arc<Mutex<TlsStatus>>,
 }
 
@@ -44,11 +46,14 @@ impl Certificates {
         let client = ports.client.as_ref().map(|settings| load_client(config, settings));
         let client = client.transpose().context("failed to set up TLS")?;
         let quorum = load_quorum(config).context("failed to set up TLS")?;
+        let metrics = ports.https.as_ref().map(|it| Context::load_even_if_expired(&it.settings));
+        let metrics = metrics.transpose().context("failed to set up TLS")?;
         let member = config.ensemble.member(id).filter(|_| ports.ssl_quorum);
         let host = member.map(|member| member.addresses[0].host.clone());
         let mut watched = [
             client.clone().map(|context| Watched::new("client", context, None)),
             quorum.clone().map(|context| Watched::new("quorum", context, host)),
+            metrics.clone().map(|context| Watched::new("metrics", context, None)),
         ];
         let status = Arc::new(Mutex::new(status_of(&watched)));
         if watched.iter().any(Option::is_some) {
@@ -58,7 +63,7 @@ impl Certificates {
                 .spawn(move || poll_until_dropped(&mut watched, &published))
                 .context("failed to start the thread that reloads certificates")?;
         }
-        Ok(Self { client, quorum, status })
+        Ok(Self { client, quorum, metrics, status })
     }
 
     /// Returns the state at the last poll.
@@ -69,8 +74,7 @@ impl Certificates {
 }
 
 fn load_client(config: &Config, settings: &Settings) -> Result<Context, tls::Error> {
-    let ports = &config.process.tls;
-    if ports.secure_client.is_some() || ports.client_port_unification {
+    if config.process.tls.serves_clients {
         return Context::load_even_if_expired(settings);
     }
     // The metrics port asks for no certificate, so it needs no trust store.
@@ -95,7 +99,7 @@ fn load_quorum(config: &Config) -> Result<Option<Context>, tls::Error> {
     }
 }
 
-fn poll_until_dropped(watched: &mut [Option<Watched>; 2], published: &Weak<Mutex<TlsStatus>>) {
+fn poll_until_dropped(watched: &mut [Option<Watched>; 3], published: &Weak<Mutex<TlsStatus>>) {
     loop {
         let now_s = jiff::Timestamp::now().as_second();
         watched.iter_mut().flatten().for_each(|store| store.poll(now_s));
@@ -107,9 +111,9 @@ fn poll_until_dropped(watched: &mut [Option<Watched>; 2], published: &Weak<Mutex
     }
 }
 
-fn status_of([client, quorum]: &[Option<Watched>; 2]) -> TlsStatus {
+fn status_of([client, quorum, metrics]: &[Option<Watched>; 3]) -> TlsStatus {
     let status = |watched: &Option<Watched>| watched.as_ref().map(|it| it.status.clone());
-    TlsStatus { client: status(client), quorum: status(quorum) }
+    TlsStatus { client: status(client), quorum: status(quorum), metrics: status(metrics) }
 }
 
 /// One key store with its trust store.

@@ -45,7 +45,9 @@ pub async fn check(mut config: Config, environment: &BTreeMap<String, String>) -
     )?;
     super::loopback::warn_if_unreachable(&config, id).await;
     let now_s = jiff::Timestamp::now().as_second();
-    for context in certificates.client.iter().chain(&certificates.quorum) {
+    for context in
+        certificates.client.iter().chain(&certificates.quorum).chain(&certificates.metrics)
+    {
         context.certificate().map_or(Ok(()), |it| it.check_validity(now_s))?;
     }
     // The other members know such a server by a name that this file does not have.

@@ -32,10 +32,10 @@ pub async fn watch_configurations<C: CoreSink>(
             next = next.as_ref().map(|next| tracing::field::display(next.version())),
             "the ensemble membership changed"
         );
-        if let Some(client) =
-            current.servers().get(&id).and_then(|it| config.bound_client_address(it))
+        if let Some((client, secure)) =
+            current.servers().get(&id).and_then(|it| config.bound_client_addresses(it))
         {
-            ports.rebind(&acceptor, &client).await;
+            ports.rebind(&acceptor, &client, secure.as_ref()).await;
         }
         let Some(file) = config.rewritable_file() else { continue };
         let (path, data_dir) = (file.to_owned(), config.process.data_dir.clone());

@@ -9,6 +9,7 @@ mod administration;
 mod backup_source;
 
 mod backup_access;
+mod multi_read;
 mod revoked_sessions;
 mod scopes;
 mod secrets;

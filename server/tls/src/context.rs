@@ -80,6 +80,8 @@ impl Context {
         let raw = RawStores {
             keys: identity.map(|bytes| RawStore::in_memory("the key and certificate", bytes)),
             trust: Some(RawStore::in_memory("the trusted certificates", trusted)),
+            client_keys: None,
+            server_trust: None,
         };
         let settings = Settings { key_store: None, trust_store: None, ..settings.clone() };
         Self::new(settings, &raw, Dates::Checked)
@@ -157,7 +159,7 @@ impl Context {
     pub fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<Certificate, Error> {
         let (leaf, intermediates) =
             chain.split_first().ok_or_else(|| Error::new("the client sent no certificate"))?;
-        self.current().trust.verify(leaf, intermediates, Usage::Client, UnixTime::now())
+        self.current().client_trust.verify(leaf, intermediates, Usage::Client, UnixTime::now())
     }
 
     /// Returns the settings.
@@ -172,10 +174,15 @@ impl Context {
         self.current().certificate().cloned()
     }
 
-    /// Returns the certificates of the trust store.
+    /// Returns the certificates of the trust stores.
     #[must_use]
     pub fn trusted(&self) -> Vec<Certificate> {
-        self.current().trust.certificates.clone()
+        let material = self.current();
+        let mut certificates = material.trust.certificates.clone();
+        if self.settings().server_trust_store.is_some() {
+            certificates.extend_from_slice(&material.client_trust.certificates);
+        }
+        certificates
     }
 
     /// Makes [`Self::server_config`] accept each certificate of a stored user for which `is_listed`
@@ -303,12 +310,11 @@ fn check_replacement(
     if current.check_own_chain(settings, now).is_ok() {
         new.check_own_chain(settings, now)?;
     }
-    if let (Some(current), Some(new)) = (current.certificate(), new.certificate())
-        && settings.hostname_verification
-        && current.names_host(host)
-        && !new.names_host(host)
-    {
-        return Err(new.error(format_args!("does not name {host}. Add it to the subjectAltName")));
+    for (current, new) in current.certificates().zip(new.certificates()) {
+        if settings.hostname_verification && current.names_host(host) && !new.names_host(host) {
+            let problem = format_args!("does not name {host}. Add it to the subjectAltName");
+            return Err(new.error(problem));
+        }
     }
     Ok(())
 }

@@ -60,10 +60,12 @@ impl RawStore {
     }
 }
 
-/// The bytes of both stores at one time.
+/// The bytes of all stores at one time.
 pub(crate) struct RawStores {
     pub(crate) keys: Option<RawStore>,
     pub(crate) trust: Option<RawStore>,
+    pub(crate) client_keys: Option<RawStore>,
+    pub(crate) server_trust: Option<RawStore>,
 }
 
 impl RawStores {
@@ -75,6 +77,8 @@ impl RawStores {
         Ok(Self {
             keys: read("keyStore", &settings.key_store)?,
             trust: read("trustStore", &settings.trust_store)?,
+            client_keys: read("client.keyStore", &settings.client_key_store)?,
+            server_trust: read("server.trustStore", &settings.server_trust_store)?,
         })
     }
 
@@ -82,7 +86,8 @@ impl RawStores {
     /// of a symbolic link, by which Kubernetes updates a mounted Secret.
     pub(crate) fn digest(&self) -> Vec<u8> {
         let mut digest = ring::digest::Context::new(&ring::digest::SHA256);
-        for store in self.keys.iter().chain(&self.trust) {
+        let stores = [&self.keys, &self.trust, &self.client_keys, &self.server_trust];
+        for store in stores.into_iter().flatten() {
             for part in [&store.bytes, store.password.expose_secret().as_bytes()] {
                 digest.update(&part.len().to_be_bytes());
                 digest.update(part);

@@ -17,14 +17,19 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// One consistent state of both stores. A reload replaces it as a whole.
+/// One consistent state of all stores. A reload replaces it as a whole.
 ///
 /// Sessions are never resumed. A resumed handshake skips the certificate checks, so it would
 /// outlive an expired certificate or a removed CA. Connections last long, so it would save little.
 pub(crate) struct Material {
     pub(crate) digest: Vec<u8>,
     pub(crate) identity: Option<Identity>,
+    /// The identity with which this side connects, if that is another one.
+    client_identity: Option<Identity>,
+    /// Verifies the servers to which this side connects.
     pub(crate) trust: Arc<Trust>,
+    /// Verifies the peers that connect to this side.
+    pub(crate) client_trust: Arc<Trust>,
     /// One for each [`ClientAuth`], because ports with different rules share the stores.
     servers: [Arc<ServerConfig>; 3],
     /// Requires a certificate, which may be one for servers only.
@@ -43,9 +48,16 @@ impl Material {
     ) -> Result<Self, Error> {
         let prefix = settings.prefix.as_str();
         let Enabled { provider, versions } = suites::enabled(settings)?;
+        let provider = Arc::new(provider);
+        let client_identity = raw.client_keys.as_ref().map(|it| identity(it, dates)).transpose()?;
         let identity = raw.keys.as_ref().map(|it| identity(it, dates)).transpose()?;
-        let trusted = raw.trust.as_ref().map(trusted).transpose()?.unwrap_or_default();
-        if trusted.is_empty() && settings.client_auth == ClientAuth::Need {
+        let trust_in = |certificates| Arc::new(Trust::new(certificates, provider.clone()));
+        let trust = trust_in(raw.trust.as_ref().map(trusted).transpose()?.unwrap_or_default());
+        let client_trust = match &raw.server_trust {
+            Some(store) => trust_in(trusted(store)?),
+            None => trust.clone(),
+        };
+        if client_trust.certificates.is_empty() && settings.client_auth == ClientAuth::Need {
             return Err(Error::new(format!(
                 "{prefix}trustStore.location is not set, so no peer could be verified. Set it, or \
                  set {prefix}clientAuth=none"
@@ -58,11 +70,10 @@ impl Material {
                 return Err(certificate.error(problem));
             }
         }
-        let trust = Arc::new(Trust::new(trusted, Arc::new(provider)));
         let key = identity.as_ref().map(|identity| identity.key.clone());
         let invalid = |error: rustls::Error| Error::new(error.to_string());
         let server = |client_auth, usages, users| {
-            server_config(client_auth, usages, users, &trust, key.clone(), &versions)
+            server_config(client_auth, usages, users, &client_trust, key.clone(), &versions)
                 .map(Arc::new)
                 .map_err(invalid)
         };
@@ -71,11 +82,14 @@ impl Material {
         let server = |client_auth| server(client_auth, &[Usage::Client], None);
         let servers =
             [server(ClientAuth::Need)?, server(ClientAuth::Want)?, server(ClientAuth::None)?];
+        let key = client_identity.as_ref().map(|identity| identity.key.clone()).or(key);
         let client = Arc::new(client_config(settings, &trust, key, &versions).map_err(invalid)?);
         Ok(Self {
             digest: raw.digest(),
             identity,
+            client_identity,
             trust,
+            client_trust,
             servers,
             for_servers,
             for_client_port,
@@ -96,13 +110,22 @@ impl Material {
         self.identity.as_ref().map(|identity| &identity.certificate)
     }
 
-    /// Checks that a peer with the same trust store accepts this side, as a server and as a client.
+    /// Returns the certificate of each key store.
+    pub(crate) fn certificates(&self) -> impl Iterator<Item = &Certificate> {
+        self.identity.iter().chain(&self.client_identity).map(|identity| &identity.certificate)
+    }
+
+    /// Checks that a peer with the same trust stores accepts this side, as a server and as a client.
     pub(crate) fn check_own_chain(&self, settings: &Settings, at: UnixTime) -> Result<(), Error> {
-        let chain = self.identity.as_ref().and_then(|identity| identity.key.cert.split_first());
-        let Some((leaf, intermediates)) = chain else { return Ok(()) };
-        self.trust.verify(leaf, intermediates, Usage::Server, at)?;
+        let verify = |identity: Option<&Identity>, trust: &Trust, usage| {
+            let chain = identity.and_then(|identity| identity.key.cert.split_first());
+            let Some((leaf, intermediates)) = chain else { return Ok(()) };
+            trust.verify(leaf, intermediates, usage, at).map(drop)
+        };
+        verify(self.identity.as_ref(), &self.trust, Usage::Server)?;
         if settings.client_auth != ClientAuth::None {
-            self.trust.verify(leaf, intermediates, Usage::Client, at)?;
+            let identity = self.client_identity.as_ref().or(self.identity.as_ref());
+            verify(identity, &self.client_trust, Usage::Client)?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// The values of the keys below `ssl.` or `ssl.quorum.`.
+/// The values of the keys below one [`Prefix`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The prefix of the keys that messages name.
@@ -15,6 +15,10 @@ pub struct Settings {
     pub key_store: Option<Store>,
     /// The certificates that this side trusts. Without a trust store it trusts none.
     pub trust_store: Option<Store>,
+    /// Replaces `key_store` when this side connects.
+    pub client_key_store: Option<Store>,
+    /// Replaces `trust_store` when this side accepts a connection.
+    pub server_trust_store: Option<Store>,
     /// Whether a connecting peer must present a certificate.
     pub client_auth: ClientAuth,
     /// Whether a server's certificate must name the host that this side connects to.
@@ -34,6 +38,8 @@ impl Default for Settings {
             prefix: Prefix::Client,
             key_store: None,
             trust_store: None,
+            client_key_store: None,
+            server_trust_store: None,
             client_auth: ClientAuth::Need,
             hostname_verification: true,
             client_hostname_verification: false,
@@ -51,6 +57,8 @@ pub enum Prefix {
     Client,
     /// `ssl.quorum.`
     Quorum,
+    /// `metricsProvider.ssl.`
+    Metrics,
 }
 
 impl Prefix {
@@ -60,6 +68,7 @@ impl Prefix {
         match self {
             Self::Client => "ssl.",
             Self::Quorum => "ssl.quorum.",
+            Self::Metrics => "metricsProvider.ssl.",
         }
     }
 }

@@ -247,7 +247,9 @@ impl DataTree {
                 let parent_cversion = txn.parent_cversion;
                 let owner = Owner::Ttl { ttl_ms: txn.ttl_ms };
                 let create = Create { path, data, acl, owner, parent_cversion };
-                self.create(header, op, &create, mode, changes)
+                let created = self.create(header, op, &create, mode, changes);
+                self.ttl_changes.created += u64::from(created.is_ok());
+                created
             }
             Txn::Delete(txn) => self.delete(header.zxid, txn.path, mode, changes),
             Txn::SetData(txn) if op == OpCode::Reconfig => {

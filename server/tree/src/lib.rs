@@ -59,7 +59,7 @@ pub use read::EphemeralList;
 pub use scopes::Scopes;
 pub use shared_tree::SharedTree;
 pub use snapshot::{TreeReader, TreeWriter};
-pub use tree::{DataTree, FrozenTree};
+pub use tree::{DataTree, FrozenTree, TtlChanges};
 pub use watch::recent_changes::{ChangeCursor, RecentChanges};
 pub use watch::watch_acl_cache::WatchAclCache;
 pub use watch::watch_filter::WatchFilter;

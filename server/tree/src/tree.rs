@@ -36,6 +36,7 @@ pub struct DataTree {
     ephemerals: BTreeMap<i64, PathSet>,
     /// The paths of all containers and TTL znodes.
     reaper_candidates: PathSet,
+    pub(crate) ttl_changes: TtlChanges,
     /// The roots of the subtrees that have a quota.
     pub(crate) quota_paths: BTreeSet<Arc<str>>,
     /// See [`digest_log`](Self::digest_log).
@@ -52,6 +53,16 @@ pub struct DataTree {
     pub(crate) keeper: Option<Box<KeeperInfo>>,
     pub(crate) is_consistent: bool,
     pressure: PressureSender,
+}
+
+/// The TTL znodes that transactions have created and deleted since the tree was loaded. It is not
+/// replicated state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TtlChanges {
+    /// The number of created znodes.
+    pub created: u64,
+    /// The number of deleted znodes, whether or not they had expired.
+    pub deleted: u64,
 }
 
 /// The distance between the zxids whose digests are kept, and the number of digests. Both match
@@ -90,6 +101,7 @@ impl DataTree {
             sessions: OrdMap::new(),
             ephemerals: BTreeMap::new(),
             reaper_candidates: PathSet::new(),
+            ttl_changes: TtlChanges::default(),
             quota_paths: BTreeSet::new(),
             digest_log: VecDeque::new(),
             counters: SequenceCounters::new(),
@@ -394,6 +406,12 @@ impl DataTree {
         }
     }
 
+    /// Returns how many TTL znodes were created and deleted.
+    #[must_use]
+    pub const fn ttl_changes(&self) -> TtlChanges {
+        self.ttl_changes
+    }
+
     /// Adds a new znode to the set of paths that its owner requires, if any.
     #[inline]
     pub(crate) fn register_owner(&mut self, owner: Owner, path: impl FnOnce() -> Arc<str>) {
@@ -425,7 +443,11 @@ impl DataTree {
                     }
                 }
             }
-            Owner::Container | Owner::Ttl { .. } => _ = self.reaper_candidates.remove(path),
+            Owner::Container => _ = self.reaper_candidates.remove(path),
+            Owner::Ttl { .. } => {
+                self.reaper_candidates.remove(path);
+                self.ttl_changes.deleted += 1;
+            }
         }
         self.path_set_bytes -= memory::of_set_entry(path);
         data_bytes

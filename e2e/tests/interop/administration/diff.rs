@@ -47,7 +47,7 @@ fn members_of_a_mixed_ensemble_have_no_difference_under_writes() -> Result<()> {
 }
 
 #[test]
-#[ignore = "downloads five releases; run by `make test-long`"]
+#[ignore = "downloads six releases; run by `make test-long`"]
 fn each_older_release_and_its_files_are_a_side() {
     for version in java::OLDER_VERSIONS {
         compare_with_release(version).expect(version);

@@ -2,7 +2,8 @@
 //! checks the metrics that only zab-server has.
 //!
 //! ZooKeeper has `/metrics` only with its Prometheus provider, and the usual `mntr` keys only
-//! without it, so each comparison starts its own servers.
+//! without it, so each comparison starts its own servers. `/metrics` is compared with the previous
+//! series of ZooKeeper, whose names zab-server has.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -11,10 +12,11 @@ use anyhow::{Result, ensure};
 use client::{Acl, Client, CreateMode, Watch};
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
-use e2e::local::java::PROMETHEUS_PROVIDER;
+use e2e::local::java::{self, PROMETHEUS_PROVIDER};
 use e2e::local::server::Kind::{self, Java, Zab};
-use e2e::local::server::{Server, TIMEOUT};
+use e2e::local::server::{Program, Server, TIMEOUT};
 use e2e::promtool;
+use e2e::scratch::Scratch;
 use e2e::wait::{poll_for, wait_for};
 use futures::future::try_join_all;
 use jute::multi::MultiOp;
@@ -26,7 +28,7 @@ const REFERENCE: &str = include_str!("../../../../docs/reference/metrics.md");
 /// The interfaces of the last release, whose metrics keep their types.
 const RELEASED: &str = include_str!("../../../../server/testdata/releases/5455eba/interfaces.txt");
 
-const SETTINGS: &str = "-Dzookeeper.enforceQuota=true\n";
+const SETTINGS: &str = "-Dzookeeper.enforceQuota=true\n-Dzookeeper.extendedTypesEnabled=true\n";
 
 /// The keys of `mntr` whose values depend only on the workload. `*` stands for any text.
 const EQUAL_KEYS: &str = "server_state peer_state znode_count ephemerals_count watch_count \
@@ -37,7 +39,7 @@ const EQUAL_KEYS: &str = "server_state peer_state znode_count ephemerals_count w
     synced_* pending_syncs proposal_count commit_count learner_*_received_count *_proposal_size \
     cnt_updatelatency cnt_propagation_latency cnt_proposal_latency cnt_quorum_ack_latency \
     cnt_commit_propagation_latency cnt_proposal_ack_creation_latency cnt_*_ack_latency \
-    cnt_dbinittime \
+    cnt_dbinittime ttl_node_* op_count_*_* op_count_delete op_count_exists op_count_multi \
     cnt_unavailable_time cnt_leader_unavailable_time cnt_follower_sync_time";
 
 /// The samples of `/metrics` whose values depend only on the workload.
@@ -68,8 +70,8 @@ fn leader_and_follower_have_the_mntr_keys_of_zookeeper() {
 #[test]
 fn full_tree_and_reaped_container_are_counted() {
     let lines = "zab.treeBytes=1048576\n-Dznode.container.checkIntervalMs=50\n";
-    let deployment = Deployment::standalone(Zab, lines).unwrap();
-    let (server, clients) = (deployment.servers()[0], Clients::new().unwrap());
+    let server = &Server::temporary("metrics", Zab, lines).unwrap();
+    let clients = Clients::new().unwrap();
     let (client, _events) = clients.connect(&server.client_address().to_string()).unwrap();
     let create = |path: &str, bytes| {
         clients.wait(client.create(path, &vec![0; bytes], &[Acl::OPEN], CreateMode::Persistent))
@@ -146,20 +148,23 @@ enum Format {
 }
 
 enum Deployment {
-    Standalone(Server),
+    Standalone { server: Server, _scratch: Scratch },
     Ensemble(Ensemble),
 }
 
 impl Deployment {
-    fn standalone(kind: Kind, lines: &str) -> Result<Self> {
-        Server::temporary("metrics", kind, lines).map(Self::Standalone)
+    fn standalone(kind: Kind, program: &Program, lines: &str) -> Result<Self> {
+        let scratch = Scratch::new(&format!("metrics-{kind:?}"))?;
+        let lines = format!("tickTime=1000\npreAllocSize=1024\n{lines}");
+        let server = Server::serve(program, scratch.path(), &lines)?;
+        Ok(Self::Standalone { server, _scratch: scratch })
     }
 
     /// With two voters, the second one leads and every commit needs both acks.
-    fn ensemble(kind: Kind, lines: &str) -> Result<Self> {
+    fn ensemble(kind: Kind, program: &Program, lines: &str) -> Result<Self> {
         let mut ensemble = Ensemble::with_lines("metrics-ensemble", &[kind; 2], lines)?;
-        ensemble.start(1)?;
-        ensemble.start(2)?;
+        ensemble.start_program(1, program)?;
+        ensemble.start_program(2, program)?;
         ensemble.wait_until_serving(&[1, 2])?;
         ensure!(ensemble.leader()? == 2, "server 2 is not the leader");
         Ok(Self::Ensemble(ensemble))
@@ -167,17 +172,23 @@ impl Deployment {
 
     fn servers(&self) -> Vec<&Server> {
         match self {
-            Self::Standalone(server) => vec![server],
+            Self::Standalone { server, .. } => vec![server],
             Self::Ensemble(ensemble) => [1, 2].map(|id| ensemble.running(id).unwrap()).into(),
         }
     }
 }
 
-fn compare(format: Format, deploy: fn(Kind, &str) -> Result<Deployment>) {
+fn compare(format: Format, deploy: fn(Kind, &Program, &str) -> Result<Deployment>) {
     let provider = if format == Format::Prometheus { PROMETHEUS_PROVIDER } else { "" };
     let clients = Clients::new().unwrap();
     let [(java, _java_client), (zab, _zab_client)] = [Java, Zab].map(|kind| {
-        let deployment = deploy(kind, &format!("{SETTINGS}{provider}")).unwrap();
+        let program = match (kind, format) {
+            (Java, Format::Prometheus) => {
+                Program::JavaRelease(java::release_jars(java::PREVIOUS_VERSION).unwrap())
+            }
+            _ => Program::of(kind).unwrap(),
+        };
+        let deployment = deploy(kind, &program, &format!("{SETTINGS}{provider}")).unwrap();
         let client = run_workload(&clients, &deployment).unwrap();
         (deployment, client)
     });
@@ -242,6 +253,12 @@ fn run_workload(clients: &Clients, deployment: &Deployment) -> Result<Client> {
     ensure!(clients.wait(client.multi(vec![set(), delete()])).is_err());
     // The ack latency is sampled once in 1,000 transactions.
     clients.wait(try_join_all((0..1000).map(|_| client.set_data("/app", b"value", -1))))?;
+
+    let mode = CreateMode::PersistentTtl;
+    for path in ["/app/kept", "/app/deleted"] {
+        clients.wait(client.create_with_ttl(path, b"", &[Acl::OPEN], mode, 3_600_000))?;
+    }
+    clients.wait(client.delete("/app/deleted", -1))?;
 
     create(&client, "/app/closed", "", CreateMode::Ephemeral)?;
     clients.wait(client.close())?;

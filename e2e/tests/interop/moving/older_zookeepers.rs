@@ -12,7 +12,7 @@ use testkit::wait::InTime as _;
 const IDS: [u8; 3] = [1, 2, 3];
 
 #[test]
-#[ignore = "downloads five releases; run by `make test-long`"]
+#[ignore = "downloads six releases; run by `make test-long`"]
 fn rolling_swap_and_the_way_back_lose_nothing() {
     for version in java::OLDER_VERSIONS {
         println!("{version} {}", swap(version).expect(version));

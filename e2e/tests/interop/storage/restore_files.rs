@@ -107,7 +107,7 @@ fn only_a_member_of_a_larger_ensemble_needs_the_option() {
 }
 
 #[test]
-#[ignore = "downloads five releases; run by `make test-long`"]
+#[ignore = "downloads six releases; run by `make test-long`"]
 fn files_of_each_older_release_are_restored() {
     for version in java::OLDER_VERSIONS {
         let name = format!("zookeeper-{version}");

@@ -63,11 +63,11 @@ impl Keys {
     /// Prefers plaintext, which works even with an expired certificate. A server that requires
     /// authentication gets TLS, because the certificate is then the only available identity.
     fn endpoint(&self) -> Result<Endpoint> {
-        let secure = self.address("secureClientPort");
-        let plain = match self.address("clientPort") {
-            // Beside a secure port, the address in a `server.N` line may be only advertised.
-            None if secure.is_none() => self.address_in_own_line()?,
-            plain => plain,
+        let [plain, secure] = match ["clientPort", "secureClientPort"].map(|key| self.address(key))
+        {
+            // Beside one of these keys, the address in a `server.N` line may be only advertised.
+            [None, None] => self.addresses_in_own_line()?,
+            addresses => addresses,
         };
         let unified = plain.clone().filter(|_| self.is_true("client.portUnification"));
         match secure.or(unified) {
@@ -86,31 +86,34 @@ impl Keys {
         Some(reachable(host.trim_matches(['[', ']']), self.get(port_key)?))
     }
 
-    /// Returns the client address in this server's `server.N` line, which may be in another file.
-    fn address_in_own_line(&self) -> Result<Option<String>> {
+    /// Returns the addresses for plaintext and for TLS in this server's `server.N` line, which may
+    /// be in another file.
+    fn addresses_in_own_line(&self) -> Result<[Option<String>; 2]> {
         let dynamic = self.get("dynamicConfigFile").map(|file| Self::read(Path::new(file)));
         let dynamic = dynamic.transpose()?;
         let mut clients = BTreeMap::new();
         for (key, line) in &dynamic.as_ref().unwrap_or(self).0 {
             if let Some(id) = key.strip_prefix("server.").and_then(parse_id) {
                 let member = Member::parse(line).with_context(|| key.clone())?;
-                clients.insert(id, member.client.map(|it| reachable(&it.host, it.port)));
+                let addresses = [member.client, member.secure_client];
+                let local = addresses.map(|address| address.map(|it| reachable(&it.host, it.port)));
+                clients.insert(id, local);
             }
         }
         // The id makes no difference then, and `dataDir` may be closed to this user.
         if BTreeSet::from_iter(clients.values()).len() <= 1 {
-            return Ok(clients.into_values().next().flatten());
+            return Ok(clients.into_values().next().unwrap_or_default());
         }
         let file = Path::new(self.get("dataDir").unwrap_or_default()).join("myid");
         let text = fs::read_to_string(&file)
             .with_context(|| format!("cannot read the server's id from {}", file.display()))?;
-        Ok(parse_id(text.trim()).and_then(|id| clients.remove(&id)).flatten())
+        Ok(parse_id(text.trim()).and_then(|id| clients.remove(&id)).unwrap_or_default())
     }
 
     /// Uses the server's own stores. Its certificate does not name the loopback address.
     fn tls(&self) -> Result<Tls> {
         let settings = Settings {
-            key_store: self.store("ssl.keyStore"),
+            key_store: self.store("ssl.client.keyStore").or_else(|| self.store("ssl.keyStore")),
             trust_store: self.store("ssl.trustStore"),
             client_auth: ClientAuth::None,
             hostname_verification: false,

@@ -98,7 +98,9 @@ fn show(context: Context<'_>, title: &str, text: &str, stat: &Stat, has_stat: bo
 fn connect_string(config: &str) -> String {
     let version = config.lines().find_map(|line| line.strip_prefix("version="));
     let address = |line: &str| {
-        let (peer, client) = line.strip_prefix("server.")?.split_once('=')?.1.split_once(';')?;
+        let mut parts = line.strip_prefix("server.")?.split_once('=')?.1.split(';');
+        let peer = parts.next()?;
+        let client = parts.next().filter(|client| !client.is_empty())?;
         let (host, port) = client.rsplit_once(':').unwrap_or(("0.0.0.0", client));
         // A client cannot connect to a wildcard address, so the member's host replaces it.
         let end = peer.find(']').map_or_else(|| peer.find(':'), |bracket| Some(bracket + 1))?;

@@ -15,8 +15,10 @@ use crate::cost::{
     ACL_ENTRIES_PER_COST_UNIT, BYTES_PER_COST_UNIT, EPHEMERAL_PATH_COST, MULTI_READ_OP_COST,
 };
 use crate::reads::keeper_read::KeeperReader;
-use crate::reads::read_budget::{ChunkBudget, Progress, ReadError, malformed};
-use crate::reads::{RESPONSE_BYTES_MAX, children_bytes, data_bytes, decode_record, path_of};
+use crate::reads::read_budget::{ChunkBudget, MultiReadLimits, Progress, ReadError, malformed};
+use crate::reads::{
+    FRAME_BYTES, RESPONSE_BYTES_MAX, children_bytes, data_bytes, decode_record, path_of,
+};
 use crate::request::{AuthIds, SessionId};
 
 /// The encoded size of a failed result of a `multiRead`.
@@ -28,7 +30,7 @@ const HEADER_BYTES: usize = 16;
 /// The work that remains of a read.
 #[derive(Debug)]
 enum Remaining {
-    MultiRead(MultiRead),
+    MultiRead(Box<MultiRead>),
     Keeper(Box<KeeperReader>),
     Ephemerals { list: EphemeralList, count: usize },
 }
@@ -39,6 +41,8 @@ struct MultiRead {
     ids: AuthIds,
     /// The rest of the request, starting at the next operation.
     request: Bytes,
+    /// What remains of the limits.
+    allowance: MultiReadLimits,
 }
 
 /// A `multiRead` or `getEphemerals` in progress.
@@ -59,12 +63,13 @@ impl IncrementalRead {
         request: Bytes,
         (session, ids): (SessionId, &AuthIds),
         is_clickhouse: bool,
+        limits: MultiReadLimits,
     ) -> Result<Self, ReadError> {
         let remaining = if op.is_keeper_extension() || (op == OpCode::MultiRead && is_clickhouse) {
-            Remaining::Keeper(Box::new(KeeperReader::new(tree, op, request, ids)?))
+            Remaining::Keeper(Box::new(KeeperReader::new(tree, op, request, ids, limits)?))
         } else if op == OpCode::MultiRead {
             let (tree, ids) = (tree.freeze(), ids.clone());
-            Remaining::MultiRead(MultiRead { tree, ids, request })
+            Remaining::MultiRead(Box::new(MultiRead { tree, ids, request, allowance: limits }))
         } else {
             let request: PathRequest<'_> =
                 decode_record(&mut Reader::new(&request)).map_err(malformed)?;
@@ -106,6 +111,11 @@ impl IncrementalRead {
                 }
             };
         });
+        if let Remaining::Keeper(reader) = &mut self.remaining {
+            // Keeper's results have more forms than ZooKeeper's, so their encoded size counts.
+            progress =
+                progress.and_then(|it| reader.allowance.take_bytes(chunk.len()).map(|()| it));
+        }
         self.response.append(chunk);
         self.bytes_left = budget.bytes_left;
         *cost += budget.cost;
@@ -164,6 +174,7 @@ impl MultiRead {
             _ => return Err(ReadError::Malformed),
         };
         let path = path_of(path).map_err(malformed)?;
+        self.allowance.take_operation()?;
         let mut acl_cost = 0;
         let node = self.tree.get_data(path, &self.ids, &mut acl_cost);
         budget.cost += acl_cost / ACL_ENTRIES_PER_COST_UNIT;
@@ -174,7 +185,9 @@ impl MultiRead {
                 return budget.reserve_bytes(ERROR_BYTES);
             }
         };
-        budget.reserve_bytes(bytes_of(node))?;
+        let bytes = bytes_of(node);
+        self.allowance.take_bytes(bytes - FRAME_BYTES)?;
+        budget.reserve_bytes(bytes)?;
         MultiHeader { op: op_request.op().code(), done: false, err: 0 }.encode(body.out);
         if op_request.op() == OpCode::GetData {
             body.data_in_bulk(node);

@@ -15,7 +15,7 @@ use tree::{ChildNames, DataTree, FrozenTree, Owner, WatchKind, Znode};
 
 use crate::buffers::output_buffer::Body;
 use crate::cost::{ACL_ENTRIES_PER_COST_UNIT, BYTES_PER_COST_UNIT, MULTI_READ_OP_COST};
-use crate::reads::read_budget::{ChunkBudget, Progress, ReadError, malformed};
+use crate::reads::read_budget::{ChunkBudget, MultiReadLimits, Progress, ReadError, malformed};
 use crate::reads::{STAT_BYTES, children_bytes, data_bytes, path_of};
 use crate::request::AuthIds;
 
@@ -62,6 +62,8 @@ pub(crate) struct KeeperReader {
     listing: Option<Listing>,
     /// The watches that the request sets.
     pub(crate) watches: Vec<(WatchKind, String)>,
+    /// What remains of the limits of a `multiRead`.
+    pub(crate) allowance: MultiReadLimits,
 }
 
 impl KeeperReader {
@@ -70,10 +72,14 @@ impl KeeperReader {
         op: OpCode,
         request: Bytes,
         ids: &AuthIds,
+        limits: MultiReadLimits,
     ) -> Result<Self, ReadError> {
+        let mut allowance =
+            if op == OpCode::MultiRead { limits } else { MultiReadLimits::default() };
         let (mut reader, mut watches, mut requested) = (Reader::new(&request), Vec::new(), 0);
         while let Some(read) = decode_part(op, &mut reader)? {
             let path = path_of(&read.path).map_err(malformed)?;
+            allowance.take_operation()?;
             requested += usize::from(read.watch);
             if requested > WATCHES_MAX {
                 return Err(ReadError::TooLarge);
@@ -92,7 +98,7 @@ impl KeeperReader {
             }
         }
         let view = View { tree: tree.freeze(), ids: ids.clone() };
-        Ok(Self { view, op, request: Some(request), listing: None, watches })
+        Ok(Self { view, op, request: Some(request), listing: None, watches, allowance })
     }
 
     pub(crate) fn encode_chunk(

@@ -7,6 +7,8 @@ use jute::ErrorCode;
 pub(crate) enum ReadError {
     Malformed,
     TooLarge,
+    /// The request exceeds its [`MultiReadLimits`].
+    OverLimit,
     /// The znode is missing, or the client may not read it.
     Refused(ErrorCode),
 }
@@ -16,6 +18,7 @@ impl ReadError {
     pub(crate) const fn code(self) -> ErrorCode {
         match self {
             Self::Malformed | Self::TooLarge => ErrorCode::MarshallingError,
+            Self::OverLimit => ErrorCode::BadArguments,
             Self::Refused(code) => code,
         }
     }
@@ -23,6 +26,33 @@ impl ReadError {
 
 pub(crate) fn malformed<E>(_: E) -> ReadError {
     ReadError::Malformed
+}
+
+/// The most that one `multiRead` may read. The default is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MultiReadLimits {
+    /// The number of operations (`multiRead.maxOps`).
+    pub operations: usize,
+    /// The size of the data and of the lists of children (`multiRead.maxResponseBytes`).
+    pub bytes: usize,
+}
+
+impl Default for MultiReadLimits {
+    fn default() -> Self {
+        Self { operations: usize::MAX, bytes: usize::MAX }
+    }
+}
+
+impl MultiReadLimits {
+    pub(crate) fn take_operation(&mut self) -> Result<(), ReadError> {
+        self.operations = self.operations.checked_sub(1).ok_or(ReadError::OverLimit)?;
+        Ok(())
+    }
+
+    pub(crate) fn take_bytes(&mut self, bytes: usize) -> Result<(), ReadError> {
+        self.bytes = self.bytes.checked_sub(bytes).ok_or(ReadError::OverLimit)?;
+        Ok(())
+    }
 }
 
 /// The cost of the current chunk, and the bytes that the response may still grow by.

@@ -67,6 +67,7 @@ use tree::DataTree;
 
 pub use self::usage::SharedUsage;
 use crate::cost::COST_UNITS_PER_MS;
+use crate::reads::read_budget::MultiReadLimits;
 
 /// How often per tick the caller must call [`Shard::on_timer`](super::Shard::on_timer).
 pub const TIMER_CALLS_PER_TICK: usize = 4;
@@ -99,6 +100,8 @@ pub struct Limits {
     /// The maximum size of a frame that needs no permit. A connection may always have one such
     /// request in flight.
     pub small_frame_bytes_max: usize,
+    /// The limits of one `multiRead`.
+    pub multi_read: MultiReadLimits,
     /// The limit on one connection's pending requests. At the limit, the connection is not read.
     pub pending_per_connection: Load,
     /// The limit on the pending requests of the whole server. At the limit, each connection may
@@ -133,6 +136,7 @@ impl Default for Limits {
             holds_connections: true,
             frame_bytes_max: 0xf_ffff,
             small_frame_bytes_max: 16 << 10,
+            multi_read: MultiReadLimits::default(),
             pending_per_connection: Load { requests: 1000, bytes: 1 << 20 },
             pending_per_server: Load { requests: 10_000, bytes: 32 << 20 },
             output_bytes_max: 4 << 20,

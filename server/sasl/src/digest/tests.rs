@@ -75,7 +75,7 @@ fn response_with_a_changed_directive_is_refused() {
 }
 
 #[test]
-fn authorization_id_is_not_granted() {
+fn authorization_id_is_not_granted_cve_2026_100252() {
     let nonce = "01".repeat(16);
     let proof = Verifier::new("alice", "secret").client_proof(&Transcript {
         nonce: nonce.as_bytes(),

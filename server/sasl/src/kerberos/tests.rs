@@ -192,7 +192,7 @@ fn choice(payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn valid_ticket_gives_its_principal_and_not_the_authorization_id() {
+fn valid_ticket_gives_its_principal_and_not_the_authorization_id_cve_2026_100252() {
     for forgery in [
         VALID,
         Forgery { key_version: 299, key_byte: 2, ..VALID },

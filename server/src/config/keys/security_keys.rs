@@ -1,6 +1,8 @@
 //! The table of the keys for TLS and authentication.
 
-use super::key::{Default, FLAG, HOST, Key, OPT_IN, OnInvalidBool, PORT, ValueType, keys};
+use super::key::{
+    Default, FLAG, HOST, Key, OPT_IN, OnInvalidBool, OnUnderflow, PORT, ValueType, keys,
+};
 
 /// A flag that turns a check off. Only `false` does so, so that a typing error keeps the check.
 const FLAG_OR_TRUE: ValueType = ValueType::Flag(OnInvalidBool::True);
@@ -20,7 +22,7 @@ pub(crate) const FURTHER_SUPERUSER: &str = "superUser.";
 keys! {
     SECURE_CLIENT_PORT = Key::number("secureClientPort", PORT, Default::Unset,
         "The port for client connections with TLS. If it equals the client port, that port \
-         accepts only TLS.");
+         accepts only TLS. Can instead be set after a second `;` in this server's `server.N` line.");
     SECURE_CLIENT_PORT_ADDRESS = Key::new("secureClientPortAddress", ValueType::Text(HOST),
         Default::Described("all addresses"),
         "The address on which `secureClientPort` listens.");
@@ -59,6 +61,23 @@ keys! {
         Default::Unset,
         "A file with that password. It overrides `ssl.trustStore.password`.")
         .property("zookeeper.ssl.trustStore.passwordPath");
+    CLIENT_SERVER_TRUST = Key::new("ssl.server.trustStore.location", STORE,
+        Default::Unset,
+        "The file with the CA certificates that verify clients. It replaces \
+         `ssl.trustStore.location` in the server.")
+        .property("zookeeper.ssl.server.trustStore.location");
+    CLIENT_SERVER_TRUST_TYPE = Key::new("ssl.server.trustStore.type", STORE_TYPE,
+        Default::Described("detected"),
+        "The format of `ssl.server.trustStore.location`.")
+        .property("zookeeper.ssl.server.trustStore.type");
+    CLIENT_SERVER_TRUST_PASSWORD = Key::new("ssl.server.trustStore.password",
+        PASSWORD, Default::Unset,
+        "The password of `ssl.server.trustStore.location`.")
+        .property("zookeeper.ssl.server.trustStore.password");
+    CLIENT_SERVER_TRUST_PASSWORD_PATH = Key::new("ssl.server.trustStore.passwordPath",
+        FILE, Default::Unset,
+        "A file with that password. It overrides `ssl.server.trustStore.password`.")
+        .property("zookeeper.ssl.server.trustStore.passwordPath");
     CLIENT_CLIENT_AUTH = Key::new("ssl.clientAuth", ValueType::Text("need, want or none"),
         Default::Text("need"),
         "Whether the connecting side must present a certificate on the client ports.")
@@ -116,6 +135,40 @@ keys! {
         Default::Unset,
         "A file with that password. It overrides `ssl.quorum.trustStore.password`.")
         .property("zookeeper.ssl.quorum.trustStore.passwordPath");
+    QUORUM_CLIENT_KEY = Key::new("ssl.quorum.client.keyStore.location", STORE,
+        Default::Unset,
+        "The file with the private key and the certificate chain with which this server connects \
+         to others. Without it, the server uses `ssl.quorum.keyStore.location`.")
+        .property("zookeeper.ssl.quorum.client.keyStore.location");
+    QUORUM_CLIENT_KEY_TYPE = Key::new("ssl.quorum.client.keyStore.type", STORE_TYPE,
+        Default::Described("detected"),
+        "The format of `ssl.quorum.client.keyStore.location`.")
+        .property("zookeeper.ssl.quorum.client.keyStore.type");
+    QUORUM_CLIENT_KEY_PASSWORD = Key::new("ssl.quorum.client.keyStore.password",
+        PASSWORD, Default::Unset,
+        "The password of `ssl.quorum.client.keyStore.location`.")
+        .property("zookeeper.ssl.quorum.client.keyStore.password");
+    QUORUM_CLIENT_KEY_PASSWORD_PATH = Key::new("ssl.quorum.client.keyStore.passwordPath",
+        FILE, Default::Unset,
+        "A file with that password. It overrides `ssl.quorum.client.keyStore.password`.")
+        .property("zookeeper.ssl.quorum.client.keyStore.passwordPath");
+    QUORUM_SERVER_TRUST = Key::new("ssl.quorum.server.trustStore.location", STORE,
+        Default::Unset,
+        "The file with the CA certificates that verify the servers that connect to this one. \
+         Without it, the server uses `ssl.quorum.trustStore.location`.")
+        .property("zookeeper.ssl.quorum.server.trustStore.location");
+    QUORUM_SERVER_TRUST_TYPE = Key::new("ssl.quorum.server.trustStore.type", STORE_TYPE,
+        Default::Described("detected"),
+        "The format of `ssl.quorum.server.trustStore.location`.")
+        .property("zookeeper.ssl.quorum.server.trustStore.type");
+    QUORUM_SERVER_TRUST_PASSWORD = Key::new("ssl.quorum.server.trustStore.password",
+        PASSWORD, Default::Unset,
+        "The password of `ssl.quorum.server.trustStore.location`.")
+        .property("zookeeper.ssl.quorum.server.trustStore.password");
+    QUORUM_SERVER_TRUST_PASSWORD_PATH = Key::new("ssl.quorum.server.trustStore.passwordPath",
+        FILE, Default::Unset,
+        "A file with that password. It overrides `ssl.quorum.server.trustStore.password`.")
+        .property("zookeeper.ssl.quorum.server.trustStore.passwordPath");
     QUORUM_CLIENT_AUTH = Key::new("ssl.quorum.clientAuth", ValueType::Text("need, want or none"),
         Default::Text("need"),
         "Whether the connecting side must present a certificate on the peer ports.")
@@ -144,10 +197,42 @@ keys! {
         Default::Text("off"),
         "Whether `metricsProvider.httpPort` uses TLS. It takes the `ssl.quorum.` stores, or else \
          the `ssl.` stores.");
+    HTTPS_PORT = Key::number("metricsProvider.httpsPort", PORT, Default::Unset,
+        "A port that serves the HTTP endpoints with TLS. If it equals `metricsProvider.httpPort`, \
+         it accepts plaintext too. -1 means no such port.")
+        .on_underflow(OnUnderflow::UseDefault);
+    HTTPS_KEY_STORE = Key::new("metricsProvider.ssl.keyStore.location", STORE, Default::Unset,
+        "The file with the private key and the certificate chain for `metricsProvider.httpsPort`.");
+    HTTPS_KEY_STORE_TYPE = Key::new("metricsProvider.ssl.keyStore.type", STORE_TYPE,
+        Default::Described("detected"),
+        "The format of `metricsProvider.ssl.keyStore.location`.");
+    HTTPS_KEY_STORE_PASSWORD = Key::new("metricsProvider.ssl.keyStore.password", PASSWORD,
+        Default::Unset,
+        "The password of `metricsProvider.ssl.keyStore.location`.");
+    HTTPS_TRUST_STORE = Key::new("metricsProvider.ssl.trustStore.location", STORE, Default::Unset,
+        "The file with the CA certificates that are trusted on `metricsProvider.httpsPort`.");
+    HTTPS_TRUST_STORE_TYPE = Key::new("metricsProvider.ssl.trustStore.type", STORE_TYPE,
+        Default::Described("detected"),
+        "The format of `metricsProvider.ssl.trustStore.location`.");
+    HTTPS_TRUST_STORE_PASSWORD = Key::new("metricsProvider.ssl.trustStore.password", PASSWORD,
+        Default::Unset,
+        "The password of `metricsProvider.ssl.trustStore.location`.");
+    HTTPS_NEED_CLIENT_AUTH = Key::new("metricsProvider.ssl.need.client.auth", FLAG_OR_TRUE,
+        Default::Flag(true),
+        "Whether a TLS client of `metricsProvider.httpsPort` must present a trusted certificate.");
+    HTTPS_WANT_CLIENT_AUTH = Key::new("metricsProvider.ssl.want.client.auth", FLAG_OR_TRUE,
+        Default::Flag(true),
+        "Whether `metricsProvider.httpsPort` asks for a certificate if it needs none.");
+    HTTPS_PROTOCOLS = Key::new("metricsProvider.ssl.enabledProtocols", PROTOCOLS,
+        Default::Described("TLSv1.3,TLSv1.2"),
+        "The TLS versions on `metricsProvider.httpsPort`.");
+    HTTPS_CIPHER_SUITES = Key::new("metricsProvider.ssl.ciphersuites", CIPHER_SUITES,
+        Default::Described("all that are supported"),
+        "The cipher suites on `metricsProvider.httpsPort`.");
     IGNORE_NEWER_TLS = Key::new("zab.ignoreNewerTlsKeys", FLAG, Default::Flag(false),
-        "Whether the server starts although it cannot apply `ssl.server.*`, `ssl.quorum.server.*`, \
-         `ssl.quorum.client.*` or `metricsProvider.httpsPort`. It may then accept clients that \
-         those keys exclude.");
+        "Whether the server ignores `ssl.server.*`, `ssl.quorum.server.*`, `ssl.quorum.client.*` \
+         and `metricsProvider.httpsPort`, as Apache ZooKeeper 3.9 does. It may then accept clients \
+         that those keys exclude.");
     ADMIN_FORCE_HTTPS = Key::new("admin.forceHttps", OPT_IN, Default::Flag(false),
         "Whether the AdminServer accepts only TLS. It takes the `ssl.quorum.` stores.")
         .property("zookeeper.admin.forceHttps");

@@ -1,5 +1,5 @@
-//! The keys of Apache ZooKeeper 3.9 that have no effect in zab-server, with an explanation for
-//! each.
+//! The keys of Apache ZooKeeper that have no effect in zab-server, with an explanation for each.
+//! `docs/compatibility.md` has a table that is generated from them.
 //!
 //! A key is refused if ignoring it would imply a guarantee that the server does not give. Any other
 //! key causes a warning that describes the actual behavior. A value that matches the actual
@@ -7,7 +7,7 @@
 
 /// An unsupported key, or a key prefix if it ends in a dot.
 pub(crate) struct UnsupportedKey {
-    key: &'static str,
+    pub(super) key: &'static str,
     /// The values that match what zab-server does anyway.
     harmless: &'static [&'static str],
     /// The explanation for the error or warning, in lower case and without a final period.
@@ -69,7 +69,7 @@ const USE_ENABLED_PROTOCOLS: &str = "TLS 1.2 and 1.3 are enabled; use enabledPro
 const NO_SUCH_TLS_KEY: &str = "zab-server has no such TLS setting; see zab-server --keys";
 
 /// The keys that are ignored with a warning.
-const IGNORED: &[UnsupportedKey] = &[
+pub(super) const IGNORED: &[UnsupportedKey] = &[
     unsupported(
         "IPAuthenticationProvider.",
         &["false"],
@@ -184,6 +184,7 @@ const IGNORED: &[UnsupportedKey] = &[
     unsupported("ssl.", &["false"], NO_SUCH_TLS_KEY),
     unsupported("ssl.allowReverseDnsLookup", &["false"], NO_REVERSE_DNS),
     unsupported("ssl.authProvider", &["x509"], NO_SUCH_TLS_KEY),
+    unsupported("ssl.client.", &[], "it configures a client"),
     unsupported("ssl.protocol", &["TLS", "TLSv1.2", "TLSv1.3"], USE_ENABLED_PROTOCOLS),
     unsupported("ssl.quorum.allowReverseDnsLookup", &["false"], NO_REVERSE_DNS),
     unsupported("ssl.quorum.protocol", &["TLS", "TLSv1.2", "TLSv1.3"], USE_ENABLED_PROTOCOLS),

@@ -2,10 +2,13 @@
 //!
 //! The `ssl.` keys are checked only if a port uses them, because earlier releases ignored them.
 
-use membership::HostPort;
+use std::path::Path;
+
+use membership::{HostPort, Members};
 use tls::{ClientAuth, Password, Prefix, Store};
 
-use crate::config::error::Error;
+use crate::config::error::{Error, Location};
+use crate::config::jvm_flags::Options;
 use crate::config::keys::key::Key;
 use crate::config::keys::security_keys as keys;
 use crate::config::settings::Settings;
@@ -28,8 +31,11 @@ pub struct TlsConfig {
     pub client: Option<tls::Settings>,
     /// The `ssl.quorum.` keys, if a port uses them.
     pub quorum: Option<tls::Settings>,
-    /// `secureClientPort` and `secureClientPortAddress`. If the port equals the client port, that
-    /// port accepts only TLS.
+    /// Whether a client port uses TLS, or may do so after a reconfiguration.
+    pub serves_clients: bool,
+    /// `secureClientPort` and `secureClientPortAddress`, or the address after the second `;` in
+    /// this server's `server.N` line. If the port equals the client port, that port accepts only
+    /// TLS.
     pub secure_client: Option<HostPort>,
     /// `client.portUnification`: whether the client port accepts TLS too.
     pub client_port_unification: bool,
@@ -41,6 +47,19 @@ pub struct TlsConfig {
     pub unlisted_observer_hosts: Vec<String>,
     /// `zab.httpTls`: whether the metrics port uses TLS.
     pub http: TlsMode,
+    /// `metricsProvider.httpsPort` and its keys.
+    pub https: Option<HttpsPort>,
+}
+
+/// A port that serves the HTTP endpoints with stores of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpsPort {
+    /// `metricsProvider.httpHost` and `metricsProvider.httpsPort`.
+    pub address: HostPort,
+    /// Whether `metricsProvider.httpPort` is the same port.
+    pub allows_plain: bool,
+    /// The `metricsProvider.ssl.` keys.
+    pub settings: tls::Settings,
 }
 
 /// The keys below one prefix.
@@ -49,6 +68,9 @@ struct PrefixKeys {
     /// The location, type, password and password file.
     key_store: [&'static Key; 4],
     trust_store: [&'static Key; 4],
+    /// A server connects only to its peers, so the client ports have no such store.
+    client_key_store: Option<[&'static Key; 4]>,
+    server_trust_store: [&'static Key; 4],
     client_auth: &'static Key,
     hostname_verification: &'static Key,
     client_hostname_verification: &'static Key,
@@ -69,6 +91,13 @@ static CLIENT: PrefixKeys = PrefixKeys {
         &keys::CLIENT_TRUST_STORE_TYPE,
         &keys::CLIENT_TRUST_STORE_PASSWORD,
         &keys::CLIENT_TRUST_STORE_PASSWORD_PATH,
+    ],
+    client_key_store: None,
+    server_trust_store: [
+        &keys::CLIENT_SERVER_TRUST,
+        &keys::CLIENT_SERVER_TRUST_TYPE,
+        &keys::CLIENT_SERVER_TRUST_PASSWORD,
+        &keys::CLIENT_SERVER_TRUST_PASSWORD_PATH,
     ],
     client_auth: &keys::CLIENT_CLIENT_AUTH,
     hostname_verification: &keys::CLIENT_HOSTNAME_VERIFICATION,
@@ -91,6 +120,18 @@ static QUORUM: PrefixKeys = PrefixKeys {
         &keys::QUORUM_TRUST_STORE_PASSWORD,
         &keys::QUORUM_TRUST_STORE_PASSWORD_PATH,
     ],
+    client_key_store: Some([
+        &keys::QUORUM_CLIENT_KEY,
+        &keys::QUORUM_CLIENT_KEY_TYPE,
+        &keys::QUORUM_CLIENT_KEY_PASSWORD,
+        &keys::QUORUM_CLIENT_KEY_PASSWORD_PATH,
+    ]),
+    server_trust_store: [
+        &keys::QUORUM_SERVER_TRUST,
+        &keys::QUORUM_SERVER_TRUST_TYPE,
+        &keys::QUORUM_SERVER_TRUST_PASSWORD,
+        &keys::QUORUM_SERVER_TRUST_PASSWORD_PATH,
+    ],
     client_auth: &keys::QUORUM_CLIENT_AUTH,
     hostname_verification: &keys::QUORUM_HOSTNAME_VERIFICATION,
     client_hostname_verification: &keys::QUORUM_CLIENT_HOSTNAME_VERIFICATION,
@@ -98,20 +139,34 @@ static QUORUM: PrefixKeys = PrefixKeys {
     cipher_suites: &keys::QUORUM_CIPHER_SUITES,
 };
 
+const NO_REVOCATION: &str = "revocation lists are not supported, so use short-lived certificates";
+
 /// The keys below either prefix that ask for a check that the server cannot make. Each has its
 /// harmless value and an explanation.
 const REFUSED: [(&str, &str, &str); 4] = [
     ("authProvider", "x509", "only the x509 provider is supported"),
     ("context.supplier.class", "", "Java classes cannot be loaded"),
-    ("crl", "false", "revocation lists are not supported, so use short-lived certificates"),
+    ("crl", "false", NO_REVOCATION),
     ("ocsp", "false", "OCSP is not supported, so use short-lived certificates"),
 ];
+
+/// The keys that `zab.ignoreNewerTlsKeys` turns off. The other new keys depend on them.
+static NEWER_KEYS: [&Key; 4] = [
+    &keys::CLIENT_SERVER_TRUST,
+    &keys::QUORUM_CLIENT_KEY,
+    &keys::QUORUM_SERVER_TRUST,
+    &keys::HTTPS_PORT,
+];
+
+/// The Java property that is the default of `ssl.crl` and `ssl.quorum.crl`.
+const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
 
 impl TlsConfig {
     /// Builds the settings. `admin` is the mode of the AdminServer, if it runs.
     pub(crate) fn interpret(
         settings: &Settings,
         admin: Option<TlsMode>,
+        members: Option<&Members>,
         warnings: &mut Vec<String>,
     ) -> Result<Self, Error> {
         let secure_client = secure_client(settings, warnings)?;
@@ -120,8 +175,13 @@ impl TlsConfig {
         let quorum_port_unification = settings.flag(&keys::PORT_UNIFICATION)?;
         let http = http_mode(settings)?;
         let has_quorum_store = settings.non_empty(&keys::QUORUM_KEY_STORE).is_some();
+        // The server's id is not known yet, so the line of any member counts.
+        let mut lines = members.iter().flat_map(|members| members.servers().values());
+        let has_secure_port = secure_client.is_some()
+            || (settings.non_empty(&keys::CLIENT_KEY_STORE).is_some()
+                && lines.any(|line| line.secure_client.is_some()));
         let client_users = [
-            (&keys::SECURE_CLIENT_PORT, secure_client.is_some()),
+            (&keys::SECURE_CLIENT_PORT, has_secure_port),
             (&keys::CLIENT_PORT_UNIFICATION, client_port_unification),
             (&keys::HTTP_TLS, http != TlsMode::Off && !has_quorum_store),
         ];
@@ -132,47 +192,62 @@ impl TlsConfig {
             (&keys::ADMIN_FORCE_HTTPS, admin == Some(TlsMode::Required)),
             (&keys::ADMIN_PORT_UNIFICATION, admin == Some(TlsMode::Optional)),
         ];
-        let config = Self {
+        for key in NEWER_KEYS {
+            if let Some(setting) = settings.non_empty(key)
+                && !applies_newer_keys(settings)?
+            {
+                let reason = format!("ignored, because {} is true", keys::IGNORE_NEWER_TLS.name);
+                warnings.push(setting.error(key.name, &reason).to_string());
+            }
+        }
+        Ok(Self {
             client: CLIENT.interpret(settings, &client_users, warnings)?,
             quorum: QUORUM.interpret(settings, &quorum_users, warnings)?,
+            serves_clients: has_secure_port || client_port_unification,
             secure_client,
             client_port_unification,
             ssl_quorum,
             quorum_port_unification,
             unlisted_observer_hosts: settings.list(&keys::UNLISTED_OBSERVER_HOSTS),
             http,
-        };
-        if !settings.flag(&keys::IGNORE_NEWER_TLS)? {
-            config.refuse_newer_keys(settings)?;
-        }
-        Ok(config)
+            https: https_port(settings, warnings)?,
+        })
     }
 
-    /// Refuses the keys with which releases of Apache ZooKeeper after 3.9 restrict an open port.
-    fn refuse_newer_keys(&self, settings: &Settings) -> Result<(), Error> {
-        let (client, quorum) = (self.client.is_some(), self.quorum.is_some());
-        let http = settings.number(&crate::config::keys::HTTP_PORT)? != 0;
-        for (prefix, is_open, replacement) in [
-            ("ssl.server.", client, "ssl.trustStore.location and ssl.keyStore.location"),
-            ("ssl.quorum.server.", quorum, "ssl.quorum.trustStore.location"),
-            ("ssl.quorum.client.", quorum, "ssl.quorum.keyStore.location"),
-            (
-                "metricsProvider.httpsPort",
-                http,
-                "metricsProvider.httpPort and zab.httpTls=required",
-            ),
-        ] {
-            let mut given = settings.with_prefix(prefix).filter(|_| is_open);
-            if let Some((key, setting)) = given.find(|it| !["", "-1"].contains(&&*it.1.value)) {
-                let problem = format!(
-                    "this key restricts access, and zab-server does not have it. Replace it with \
-                     {replacement}, or set {}=true to start without the restriction",
-                    keys::IGNORE_NEWER_TLS.name
-                );
-                return Err(setting.error(key, &problem));
-            }
+    /// Takes `address` from this server's `server.N` line. `file` is the main configuration file.
+    pub(crate) fn adopt_secure_client(
+        &mut self,
+        address: HostPort,
+        file: &Path,
+    ) -> Result<(), Error> {
+        let error = |problem| Err(Error::new(Location::File(file.to_owned()), problem));
+        if let Some(own) = &self.secure_client
+            && own.port != address.port
+        {
+            return error(format!(
+                "secureClientPort: expected {} to match this server's server.N line, found {}",
+                address.port, own.port
+            ));
         }
+        if !self.serves_clients {
+            return error(format!(
+                "ssl.keyStore.location: missing; expected {}, because this server's server.N line \
+                 has a TLS port",
+                keys::CLIENT_KEY_STORE.expected()
+            ));
+        }
+        self.secure_client = Some(address);
         Ok(())
+    }
+
+    /// Returns a warning if the JVM flags ask for revocation lists. Unlike `ssl.crl`, that is no
+    /// error, because earlier releases started with this flag.
+    pub(crate) fn revocation_warning(&self, options: &Options) -> Option<String> {
+        let setting = options.get(CHECK_REVOCATION)?;
+        let uses_tls = self.client.is_some() || self.quorum.is_some();
+        (uses_tls && setting.value.eq_ignore_ascii_case("true")).then(|| {
+            format!("{}: {CHECK_REVOCATION} has no effect: {NO_REVOCATION}", setting.location)
+        })
     }
 }
 
@@ -202,10 +277,14 @@ impl PrefixKeys {
             None => ClientAuth::Need,
         };
         let hostname_verification = settings.flag(self.hostname_verification)?;
+        let applies_newer_keys = applies_newer_keys(settings)?;
+        let newer_store = |keys| store(settings, keys).filter(|_| applies_newer_keys);
         Ok(Some(tls::Settings {
             prefix: self.prefix,
             key_store: Some(key_store),
             trust_store: store(settings, self.trust_store),
+            client_key_store: self.client_key_store.and_then(newer_store),
+            server_trust_store: newer_store(self.server_trust_store),
             client_auth,
             hostname_verification,
             client_hostname_verification: hostname_verification
@@ -230,13 +309,27 @@ impl PrefixKeys {
     }
 }
 
+fn applies_newer_keys(settings: &Settings) -> Result<bool, Error> {
+    Ok(!settings.flag(&keys::IGNORE_NEWER_TLS)?)
+}
+
 fn store(settings: &Settings, [location, kind, password, file]: [&Key; 4]) -> Option<Store> {
+    let mut store = store_with_password(settings, [location, kind, password])?;
+    if let Some(setting) = settings.non_empty(file) {
+        store.password = Some(Password::File(setting.value.as_str().into()));
+    }
+    Some(store)
+}
+
+fn store_with_password(
+    settings: &Settings,
+    [location, kind, password]: [&Key; 3],
+) -> Option<Store> {
     let value = |key: &Key| settings.non_empty(key).map(|it| it.value.as_str());
-    let from_file = value(file).map(|path| Password::File(path.into()));
     Some(Store {
         path: value(location)?.into(),
         kind: value(kind).map(str::to_owned),
-        password: from_file.or_else(|| value(password).map(Password::text)),
+        password: value(password).map(Password::text),
         private_key: None,
     })
 }
@@ -263,4 +356,60 @@ fn http_mode(settings: &Settings) -> Result<TlsMode, Error> {
         "required" => Ok(TlsMode::Required),
         _ => Err(setting.unexpected(&keys::HTTP_TLS)),
     }
+}
+
+fn https_port(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<HttpsPort>, Error> {
+    use crate::config::keys::{HTTP_HOST, HTTP_PORT};
+    let key = &keys::HTTPS_PORT;
+    let Some(setting) = settings.non_empty(key) else { return Ok(None) };
+    if !applies_newer_keys(settings)? {
+        return Ok(None);
+    }
+    let plain_port = settings.number_given(&HTTP_PORT)?;
+    if plain_port == Some(0) {
+        let reason = "ignored, because metricsProvider.httpPort is 0. Remove that key to serve \
+                      only HTTPS";
+        warnings.push(setting.error(key.name, reason).to_string());
+        return Ok(None);
+    }
+    let Some(port) = settings.number_given(key)? else {
+        return if setting.value == "-1" { Ok(None) } else { Err(setting.unexpected(key)) };
+    };
+    Ok(Some(HttpsPort {
+        address: HostPort { host: settings.host(&HTTP_HOST, warnings), port: port as u16 },
+        allows_plain: plain_port == Some(port),
+        settings: https_settings(settings)?,
+    }))
+}
+
+fn https_settings(settings: &Settings) -> Result<tls::Settings, Error> {
+    let key_store =
+        [&keys::HTTPS_KEY_STORE, &keys::HTTPS_KEY_STORE_TYPE, &keys::HTTPS_KEY_STORE_PASSWORD];
+    let trust_store = [
+        &keys::HTTPS_TRUST_STORE,
+        &keys::HTTPS_TRUST_STORE_TYPE,
+        &keys::HTTPS_TRUST_STORE_PASSWORD,
+    ];
+    let require = |location: &Key, reason: &str| {
+        let expected = format!("{}, because {reason}", location.expected());
+        settings.non_empty(location).ok_or_else(|| settings.missing(location.name, &expected))
+    };
+    require(&keys::HTTPS_KEY_STORE, "metricsProvider.httpsPort is set")?;
+    let client_auth = if settings.flag(&keys::HTTPS_NEED_CLIENT_AUTH)? {
+        require(&keys::HTTPS_TRUST_STORE, "metricsProvider.ssl.need.client.auth is not false")?;
+        ClientAuth::Need
+    } else if settings.flag(&keys::HTTPS_WANT_CLIENT_AUTH)? {
+        ClientAuth::Want
+    } else {
+        ClientAuth::None
+    };
+    Ok(tls::Settings {
+        prefix: Prefix::Metrics,
+        key_store: store_with_password(settings, key_store),
+        trust_store: store_with_password(settings, trust_store),
+        client_auth,
+        protocols: settings.list(&keys::HTTPS_PROTOCOLS),
+        cipher_suites: settings.list(&keys::HTTPS_CIPHER_SUITES),
+        ..tls::Settings::default()
+    })
 }

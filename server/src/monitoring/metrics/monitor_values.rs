@@ -62,7 +62,7 @@ pub fn mntr(status: &ServerStatus, process: &ProcessStats) -> Vec<(String, MntrV
     });
     for series in rows.into_iter().filter(|it| it.scope.includes(status.role)) {
         for (mut labels, value) in (series.read)(status, process) {
-            labels.push(series.name.to_owned());
+            labels.push(series.mntr_name.to_owned());
             let name = labels.join("_");
             match value {
                 Value::Integer(number) => values.push((name, integer(number))),

@@ -10,6 +10,8 @@ use crate::runtime::timing::{Summary, Timing};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Series {
     pub(super) name: &'static str,
+    /// The name in `mntr`, without `zk_`.
+    pub(super) mntr_name: &'static str,
     pub(super) kind: Kind,
     pub(super) help: &'static str,
     /// The names of its labels. A sample may leave out the last ones.
@@ -75,7 +77,7 @@ impl Series {
         help: &'static str,
         read: Read,
     ) -> Self {
-        Self { name, kind, help, labels: &[], scope: Scope::All, read }
+        Self { name, mntr_name: name, kind, help, labels: &[], scope: Scope::All, read }
     }
 
     pub(super) const fn labels(self, labels: &'static [&'static str]) -> Self {
@@ -85,6 +87,10 @@ impl Series {
     /// Adds the only label that Apache ZooKeeper uses.
     pub(super) const fn keyed(self) -> Self {
         self.labels(&["key"])
+    }
+
+    pub(super) const fn in_mntr(self, mntr_name: &'static str) -> Self {
+        Self { mntr_name, ..self }
     }
 
     pub(super) const fn on(self, scope: Scope) -> Self {
@@ -150,6 +156,12 @@ impl From<&Summary> for Value {
 impl From<&Timing> for Value {
     fn from(value: &Timing) -> Self {
         Self::Durations(Box::new(value.clone()))
+    }
+}
+
+impl From<Histogram> for Value {
+    fn from(value: Histogram) -> Self {
+        Self::Buckets(Box::new(value))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The table of all metrics. It drives `/metrics`, `mntr` and `docs/reference/metrics.md`.
 
 use super::series::Series;
-use super::{digests, own, zookeeper_clients, zookeeper_replication};
+use super::{digests, own, zookeeper_clients, zookeeper_operations, zookeeper_replication};
 
 /// The metrics about one topic, with the heading of their section in the reference.
 pub(super) type Group = (&'static str, &'static [Series]);
@@ -22,6 +22,7 @@ pub(super) const OWN: &[Group] = &[
 pub(super) const ZOOKEEPER: &[Group] = &[
     ("Data and sessions", zookeeper_clients::DATA),
     ("Clients", zookeeper_clients::CLIENTS),
+    ("Operations", zookeeper_operations::OPERATIONS),
     ("TLS and authentication", zookeeper_clients::SECURITY),
     ("Elections and learners", zookeeper_replication::ENSEMBLE),
     ("Proposals and commits", zookeeper_replication::BROADCAST),

@@ -2,7 +2,7 @@
 
 use jute::data::{Acl, permission};
 use jute::event::AddWatchMode;
-use jute::request::{AddWatchRequest, PathRequest, ReadRequest};
+use jute::request::{AddWatchRequest, PathRequest, ReadRequest, SetWatches};
 use jute::{ErrorCode, OpCode};
 use tree::acl::digest_id;
 
@@ -53,4 +53,33 @@ fn persistent_watch_reveals_no_unreadable_path_cve_2024_23944() {
     owner.set_acl("/a/open", &private).unwrap();
     owner.delete("/a/open").unwrap();
     assert_eq!(other.take_events(), ["/a/open"]);
+}
+
+#[test]
+fn restored_watch_reveals_no_unreadable_path_cve_2026_59739() {
+    let server = Server::start("");
+    let mut owner = Session::with_digest(&server, "alice:one");
+    let mut other = Session::anonymous(&server);
+    owner.create("/hidden", &[all_for("auth", "")]).unwrap();
+    owner.create("/open", &[Acl::OPEN]).unwrap();
+    let paths = || Some(vec!["/hidden".into(), "/open".into()]);
+    let request = SetWatches { relative_zxid: 0, data: paths(), exist: paths(), child: paths() };
+    for session in [&mut owner, &mut other] {
+        session.call(OpCode::SetWatches, &request).unwrap();
+    }
+    assert_eq!(owner.take_events(), ["/hidden", "/open"].repeat(3));
+    assert_eq!(other.take_events(), ["/open"; 3]);
+}
+
+#[test]
+fn client_cannot_send_delete_container_cve_2026_79993() {
+    for server in &Server::start_leader_and_follower("") {
+        let path = format!("/{}", server.client_port);
+        let mut owner = Session::with_digest(server, "alice:one");
+        owner.create(&path, &[all_for("auth", "")]).unwrap();
+        let request = PathRequest { path: (&path).into() };
+        assert!(Session::anonymous(server).call(OpCode::DeleteContainer, &request).is_err());
+        owner.sync().unwrap();
+        assert_eq!(owner.get_data(&path), Ok(()));
+    }
 }

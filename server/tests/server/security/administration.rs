@@ -1,4 +1,4 @@
-//! Tests the command line, the four-letter words and the AdminServer.
+//! Tests the command line, the four-letter words, the AdminServer and the logs.
 
 use std::io::{Read as _, Write as _};
 
@@ -114,4 +114,31 @@ fn only_the_superuser_sheds_connections() {
     assert_eq!(&shed(&login, r#"{"percentage":101}"#)[9..12], "400");
     assert_eq!(&shed(&login, half)[9..12], "200");
     assert_eq!(sessions.iter_mut().filter_map(|it| it.get_data("/").ok()).count(), 2);
+}
+
+#[test]
+fn client_cannot_forge_an_audit_field_cve_2026_84439() {
+    let server = Server::start("audit.enable=true");
+    let mut session = Session::with_digest(&server, "alice\tresult=forged\nuser=forged:one");
+    session.create("/a", &[Acl::OPEN]).unwrap();
+    session.set_acl("/a", &[all_for("digest", "bob\toperation=forged:hash")]).unwrap();
+    server.process.wait_for_line(&["operation=setAcl", "result=success"]).unwrap();
+    let log = server.log();
+    assert!(log.contains("\\tresult=forged") && log.contains("\\toperation=forged"), "{log}");
+    let is_forged = |field: &str| {
+        ["result=forged", "user=forged", "operation=forged"].iter().any(|it| field.starts_with(it))
+    };
+    assert!(!log.split(['\t', '\n']).any(is_forged), "{log}");
+}
+
+#[test]
+fn ensemble_name_of_a_client_is_not_logged_cve_2026_84501() {
+    let server = Server::start(
+        "authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n\
+         ensembleAuthName=ours",
+    );
+    let refused = Session::anonymous(&server).add_auth("ensemble", "other\nforged");
+    assert_eq!(refused, Err(ErrorCode::ConnectionLoss));
+    server.process.wait_for_line(&["not in ensembleAuthName"]).unwrap();
+    assert!(!server.log().contains("forged"), "{}", server.log());
 }

@@ -14,7 +14,8 @@ use testkit::raw_client::{RawClient, SessionState};
 
 use super::harness::{WAIT_TIMEOUT, block_on, client_port, exchange, peer_address, standalone};
 use super::tls_fixture::{
-    Fixture, both_ports, connect, connect_tls, identities, plain, secure, secure_port,
+    Fixture, assert_refused, both_ports, connect, connect_tls, identities, plain, secure,
+    secure_port,
 };
 
 const VALUE_BYTES: usize = 1_000_000;
@@ -96,20 +97,63 @@ fn secure_port_serves_only_tls_while_the_client_port_moves_from_and_to_it() {
         let moved = format!("to=0.0.0.0:{plain_port}");
         for (port, logged) in [(plain_port, moved.as_str()), (secure_port, "to=none")] {
             assert_eq!(exchange(&secure(), "ruok").unwrap_or_default(), "");
-            let line = line(port);
-            let request = ReconfigRequest {
-                joining: (&line).into(),
-                leaving: Text::NULL,
-                new_members: Text::NULL,
-                current_config_id: -1,
-            };
-            admin.reconfig(&request).await.unwrap();
+            replace_line(&admin, &line(port)).await;
             server.wait_for_line(&["moved the client port", logged]);
             assert_eq!(exchange(&plain(), "ruok").is_some(), port == plain_port);
             assert_eq!(fixture.word(&secure(), "ruok"), "imok");
         }
     });
     assert_eq!(exchange(&secure(), "ruok").unwrap_or_default(), "");
+}
+
+const ONE_MEMBER: &str = "standaloneEnabled=false\nreconfigEnabled=true\nskipACL=yes\n\
+                          tickTime=2000\ninitLimit=10\nsyncLimit=5\n";
+
+async fn replace_line(client: &client::Client, line: &str) {
+    let request = ReconfigRequest {
+        joining: line.into(),
+        leaving: Text::NULL,
+        new_members: Text::NULL,
+        current_config_id: -1,
+    };
+    client.reconfig(&request).await.unwrap();
+}
+
+#[test]
+fn reconfiguration_opens_and_closes_the_ports_of_a_member_line() {
+    let fixture = Fixture::new();
+    let line = |ports: &str| format!("server.1={};{ports}", peer_address(1));
+    let both = line(&format!("{};{}", plain(), secure()));
+    let server = fixture.start(Some(1), &format!("{ONE_MEMBER}{both}\n"));
+    block_on(async {
+        let admin = connect_tls(&secure(), fixture.certified("CN=admin")).await;
+        assert_eq!(exchange(&plain(), "ruok").as_deref(), Some("imok"));
+        assert_refused(fixture.anonymous(), "received fatal alert").await;
+
+        replace_line(&admin, &line(&format!(";{}", secure()))).await;
+        server.wait_for_line(&[&format!("from={} to=none", plain())]);
+        assert_eq!(exchange(&plain(), "ruok"), None);
+        let ports = format!("clientPort=-1\nsecureClientPort={}\n", client_port(2));
+        assert!(fixture.word(&secure(), "conf").starts_with(&ports));
+
+        replace_line(&admin, &line(&plain())).await;
+        server.wait_for_line(&[&format!("from={} to=none", secure())]);
+        assert_eq!(exchange(&plain(), "ruok").as_deref(), Some("imok"));
+        assert_eq!(exchange(&secure(), "ruok"), None);
+    });
+}
+
+#[test]
+fn tls_port_of_a_new_member_line_stays_closed_on_a_server_without_tls() {
+    let fixture = Fixture::new();
+    let line = format!("server.1={};{}", peer_address(1), plain());
+    let server = fixture.start(Some(1), &format!("{ONE_MEMBER}{line}\n"));
+    block_on(async {
+        let admin = connect(&plain(), Options::new()).await.unwrap();
+        replace_line(&admin, &format!("{line};{}", secure())).await;
+    });
+    server.wait_for_line(&["TLS port", "stays closed"]);
+    assert_eq!(exchange(&secure(), "ruok"), None);
 }
 
 #[test]

@@ -14,3 +14,4 @@ mod size;
 mod snapshot;
 
 mod charset;
+mod vulnerabilities;

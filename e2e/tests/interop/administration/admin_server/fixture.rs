@@ -83,7 +83,7 @@ pub(crate) fn layout(server: &Server, word: &str) -> Vec<String> {
     // Apache ZooKeeper also lists expiry times that have no entry left.
     let lines = response.split('\n').filter(|line| !line.starts_with("0 expire at "));
     let layout = |line: &str| {
-        let labels = ["Zookeeper version: 3.9.", "Dir=", " expire at "];
+        let labels = ["Zookeeper version: 3.", "Dir=", " expire at "];
         let end = labels.iter().find_map(|label| Some(line.find(label)? + label.len()));
         let mut layout = String::new();
         let line = line[..end.unwrap_or(line.len())].replace("-1", "1");

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use membership::Member;
 use planner::crd::spec::OWNED_CONFIG_KEYS;
 use planner::model::server_keys::{Complaint, complaint};
 use sasl::Jaas;
@@ -13,13 +14,14 @@ use super::source::refusal;
 
 /// The timeouts, the access rules and the other keys that clients notice.
 #[rustfmt::skip]
-pub(super) const CARRIED: [&str; 31] = [
+pub(super) const CARRIED: [&str; 33] = [
     "4lw.commands.whitelist", "DigestAuthenticationProvider.digestAlg",
     "DigestAuthenticationProvider.enabled", "allowSaslFailedClients", "audit.enable",
     "authProvider.", "enforce.auth.enabled", "enforce.auth.schemes", "enforceQuota",
     "ensembleAuthName", "extendedTypesEnabled", "globalOutstandingLimit", "initLimit",
     "jute.maxbuffer", "localSessionsEnabled", "localSessionsUpgradingEnabled", "maxClientCnxns",
-    "maxCnxns", "maxSessionTimeout", "minSessionTimeout", "readonlymode.enabled",
+    "maxCnxns", "maxSessionTimeout", "minSessionTimeout", "multiRead.maxOps",
+    "multiRead.maxResponseBytes", "readonlymode.enabled",
     "sasl.serverconfig", "sessionRequireClientSASLAuth", "skipACL", "superUser", "superUser.",
     "syncLimit", "tickTime", "zab.keeperExtensions", "znode.container.", JAAS_KEY,
 ];
@@ -27,6 +29,7 @@ pub(super) const CARRIED: [&str; 31] = [
 const SUPERUSER_KEYS: [&str; 2] =
     ["DigestAuthenticationProvider.superDigest", "SASLAuthenticationProvider.superPassword"];
 const BUILT_IN_PROVIDERS: [&str; 5] = ["Digest", "Ensemble", "IP", "SASL", "X509"];
+const NEEDS_TLS: &str = "the certificates cannot be carried over. Add spec.tls to the manifest";
 /// Apache ZooKeeper's default. The operator has another, which would change the session timeouts.
 const TICK_DEFAULT_MS: &str = "3000";
 pub(super) const JAAS_DIRECTORY: &str = "/jaas";
@@ -101,12 +104,12 @@ fn problem(server: &Server, key: &str, value: &str, is_ensemble: bool) -> Option
     let is_on = value.eq_ignore_ascii_case("true");
     let is_built_in =
         |name| value == format!("org.apache.zookeeper.server.auth.{name}AuthenticationProvider");
+    let has_tls_port = |line| Member::parse(line).is_ok_and(|it| it.secure_client.is_some());
     let is_group = |key: &str| key.starts_with("group.");
     let groups = server.settings.keys().filter(|key| is_group(key)).count();
     let problem = match key {
-        "secureClientPort" | "client.portUnification" if value != "false" => {
-            "the certificates cannot be carried over. Add spec.tls to the manifest"
-        }
+        "secureClientPort" | "client.portUnification" if value != "false" => NEEDS_TLS,
+        _ if key.starts_with("server.") && has_tls_port(value) => NEEDS_TLS,
         "clientPortAddress"
             if value == "localhost" || value == "::1" || value.starts_with("127.") =>
         {

@@ -13,7 +13,7 @@ use tree::DataTree;
 use crate::buffers::output_buffer::OutputBuffer;
 use crate::cost::MULTI_READ_OP_COST;
 use crate::reads::incremental_read::IncrementalRead;
-use crate::reads::read_budget::{Progress, ReadError};
+use crate::reads::read_budget::{MultiReadLimits, Progress, ReadError};
 use crate::shard::Shard;
 use crate::shard::connection::pending::{Pending, Responder};
 use crate::shard::connection::{Connection, ConnectionState};
@@ -72,7 +72,8 @@ impl Shard {
             if let Some(connection) = connections.get_mut(&first)
                 && let Some(Pending::Read { frame, .. }) = connection.pending.first()
             {
-                let (xid, read) = new_incremental_read(tree, connection, frame);
+                let (xid, read) =
+                    new_incremental_read(tree, connection, frame, state.limits.multi_read);
                 let read = read.expect("a queued read was validated when it first started");
                 state.activate_read(tree, connection, xid, read, class);
             } else {
@@ -92,7 +93,7 @@ impl ShardState {
         connection: &mut Connection,
         frame: &Bytes,
     ) {
-        let (xid, mut read) = new_incremental_read(tree, connection, frame);
+        let (xid, mut read) = new_incremental_read(tree, connection, frame, self.limits.multi_read);
         let progress = match &mut read {
             Ok(read) => read.run_chunk(self.limits.read_chunk_cost(), &mut self.slice_cost),
             Err(error) => Err(*error),
@@ -204,10 +205,14 @@ fn new_incremental_read(
     tree: &DataTree,
     connection: &Connection,
     frame: &Bytes,
+    limits: MultiReadLimits,
 ) -> (i32, Result<IncrementalRead, ReadError>) {
     let header = RequestHeader::decode(&mut Reader::new(frame))
         .expect("the request header was decoded before");
     let op = OpCode::from_code(header.op).expect("the opcode was recognized before");
     let (request, caller) = (frame.slice(REQUEST_HEADER_BYTES..), connection.session_and_ids());
-    (header.xid, IncrementalRead::new(tree, op, request, caller, connection.is_clickhouse()))
+    (
+        header.xid,
+        IncrementalRead::new(tree, op, request, caller, connection.is_clickhouse(), limits),
+    )
 }

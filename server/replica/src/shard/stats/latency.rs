@@ -59,7 +59,8 @@ impl Histogram {
 /// The opcodes that share a histogram. The variants of one operation, such as `create` and
 /// `create2`, count together, because the client library picks among them.
 #[derive(Clone, Copy, Debug)]
-enum Operation {
+#[allow(missing_docs, reason = "each variant has the name of its opcode")]
+pub enum Operation {
     Create,
     Delete,
     SetData,
@@ -74,7 +75,10 @@ enum Operation {
     GetChildren,
     GetAcl,
     MultiRead,
-    Watch,
+    SetWatches,
+    AddWatch,
+    CheckWatches,
+    RemoveWatches,
     Ping,
     FilteredList,
     CheckNotExists,
@@ -83,10 +87,13 @@ enum Operation {
     CheckStat,
     TryRemove,
     ListRecursive,
+    GetEphemerals,
+    GetAllChildrenNumber,
+    WhoAmI,
     Other,
 }
 
-/// The label of each [`Operation`], in the order of the variants.
+/// The label of each [`Operation`], in the order of the variants. Neighbours may share one.
 const NAMES: [&str; Operation::Other as usize + 1] = [
     "create",
     "delete",
@@ -103,6 +110,9 @@ const NAMES: [&str; Operation::Other as usize + 1] = [
     "get_acl",
     "multi_read",
     "watch",
+    "watch",
+    "watch",
+    "watch",
     "ping",
     "filtered_list",
     "check_not_exists",
@@ -111,6 +121,9 @@ const NAMES: [&str; Operation::Other as usize + 1] = [
     "check_stat",
     "try_remove",
     "list_recursive",
+    "other",
+    "other",
+    "other",
     "other",
 ];
 
@@ -136,11 +149,10 @@ impl Operation {
             OpCode::GetChildren | OpCode::GetChildren2 => Self::GetChildren,
             OpCode::GetAcl => Self::GetAcl,
             OpCode::MultiRead => Self::MultiRead,
-            OpCode::SetWatches
-            | OpCode::SetWatches2
-            | OpCode::AddWatch
-            | OpCode::CheckWatches
-            | OpCode::RemoveWatches => Self::Watch,
+            OpCode::SetWatches | OpCode::SetWatches2 => Self::SetWatches,
+            OpCode::AddWatch => Self::AddWatch,
+            OpCode::CheckWatches => Self::CheckWatches,
+            OpCode::RemoveWatches => Self::RemoveWatches,
             OpCode::Ping => Self::Ping,
             OpCode::FilteredList | OpCode::FilteredListWithStatsAndData => Self::FilteredList,
             OpCode::CheckNotExists => Self::CheckNotExists,
@@ -149,12 +161,10 @@ impl Operation {
             OpCode::CheckStat => Self::CheckStat,
             OpCode::TryRemove => Self::TryRemove,
             OpCode::ListRecursive => Self::ListRecursive,
-            OpCode::GetEphemerals
-            | OpCode::GetAllChildrenNumber
-            | OpCode::WhoAmI
-            | OpCode::Check
-            | OpCode::Error
-            | OpCode::Notification => Self::Other,
+            OpCode::GetEphemerals => Self::GetEphemerals,
+            OpCode::GetAllChildrenNumber => Self::GetAllChildrenNumber,
+            OpCode::WhoAmI => Self::WhoAmI,
+            OpCode::Check | OpCode::Error | OpCode::Notification => Self::Other,
             OpCode::Auth | OpCode::Sasl => return None,
         })
     }
@@ -172,9 +182,28 @@ impl OperationLatencies {
         }
     }
 
-    /// Returns the name and the histogram of each operation that has a measurement.
-    pub fn used(&self) -> impl Iterator<Item = (&'static str, &Histogram)> {
-        NAMES.into_iter().zip(&self.0).filter(|(_, histogram)| histogram.count() > 0)
+    /// Returns each label that has a measurement, with its histogram.
+    pub fn used(&self) -> impl Iterator<Item = (&'static str, Histogram)> + use<> {
+        let mut used: Vec<(&str, Histogram)> = Vec::new();
+        for (name, histogram) in NAMES.into_iter().zip(&self.0) {
+            match used.last_mut() {
+                Some((last, sum)) if *last == name => sum.merge(histogram),
+                _ => used.push((name, histogram.clone())),
+            }
+        }
+        used.into_iter().filter(|(_, histogram)| histogram.count() > 0)
+    }
+
+    /// Returns the number of answered requests of `operation`.
+    #[must_use]
+    pub fn count(&self, operation: Operation) -> u64 {
+        self.0[operation as usize].count()
+    }
+
+    /// Returns the number of answered requests of all operations.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.0.iter().map(Histogram::count).sum()
     }
 }
 
@@ -253,7 +282,17 @@ mod tests {
         for &op in OpCode::ALL {
             let Some(operation) = Operation::of(Some(op)) else { continue };
             let name = NAMES[operation as usize].replace('_', "");
-            assert_eq!(name, format!("{operation:?}").to_lowercase());
+            let expected = match operation {
+                Operation::SetWatches
+                | Operation::AddWatch
+                | Operation::CheckWatches
+                | Operation::RemoveWatches => "watch".to_owned(),
+                Operation::GetEphemerals | Operation::GetAllChildrenNumber | Operation::WhoAmI => {
+                    "other".to_owned()
+                }
+                _ => format!("{operation:?}").to_lowercase(),
+            };
+            assert_eq!(name, expected);
         }
     }
 
@@ -264,10 +303,13 @@ mod tests {
             meter.add_to_batch(Some(op));
         }
         meter.record(Some(OpCode::Create2), 900);
+        meter.record(Some(OpCode::AddWatch), 1);
+        meter.record(Some(OpCode::RemoveWatches), 2);
         meter.end_batch(40);
         meter.end_batch(7000);
         let totals = meter.totals.used().map(|(name, it)| (name, it.count(), it.sum_us()));
-        let expected = [("create", 1, 900), ("get_children", 2, 80), ("ping", 1, 40)];
+        let expected =
+            [("create", 1, 900), ("get_children", 2, 80), ("watch", 2, 3), ("ping", 1, 40)];
         assert_eq!(Vec::from_iter(totals), expected);
     }
 }
