@@ -1,9 +1,8 @@
 //! The command line of `zab-bench`.
 
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -17,7 +16,6 @@ use bench::process::{Kind, Transport};
 use bench::report::Outcome;
 use bench::results::{Part, Results};
 use bench::smoke;
-use bench::stub::{self, Behaviour, Log};
 use bench::suite::{Sizes, Suite};
 use bench::watchers::Watchers;
 use bench::workload::{Mix, Pace, PathShape, Workload};
@@ -56,22 +54,6 @@ enum Command {
     },
     /// Hold sessions with watches on a running server, and resume them after each restart.
     Watch(Watchers),
-    /// Run a stub server that responds to requests without doing any work, until it is killed.
-    Stub {
-        /// Address to listen on.
-        #[arg(long, default_value = "127.0.0.1:2191")]
-        listen: SocketAddr,
-        /// Size of the values in its responses, in bytes.
-        #[arg(long, default_value_t = 100)]
-        value: usize,
-        /// Pin the stub to this CPU.
-        #[arg(long)]
-        cpu: Option<usize>,
-        /// Overwrite this file with a log. A write, and the requests of its session behind it, are
-        /// then answered after a sync.
-        #[arg(long)]
-        log: Option<PathBuf>,
-    },
     /// Compare zab-server with Apache ZooKeeper: failover, memory, restart and throughput.
     Compare(Box<CompareOptions>),
     /// Write the report of `compare` and its plots from saved results.
@@ -106,14 +88,6 @@ enum Command {
         #[arg(long, default_value = "target/bench/smoke")]
         directory: PathBuf,
     },
-    /// Measure the load generator's own limit on this machine, against a stub server.
-    Bound {
-        #[command(flatten)]
-        workload: WorkloadOptions,
-        /// Print the result as JSON.
-        #[arg(long)]
-        json: bool,
-    },
 }
 
 #[derive(Args)]
@@ -127,7 +101,7 @@ struct CompareOptions {
     /// An earlier zab-server binary. It runs every part too, and its figures are printed.
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// Comma-separated parts to run (default: all but the slow ones, or throughput with --only).
+    /// Comma-separated parts to run (default: all but find, or throughput with --only).
     #[arg(long, value_enum, value_delimiter = ',')]
     parts: Vec<Part>,
     /// Number of runs for each load and server.
@@ -143,7 +117,7 @@ struct CompareOptions {
     /// Maximum number of repeats of a run that steal time or other processes disturbed.
     #[arg(long, default_value_t = 2)]
     repeats: usize,
-    /// Run only the throughput rows whose name contains this text. Some rows run only in this way.
+    /// Run only the throughput rows whose name contains this text.
     #[arg(long)]
     only: Option<String>,
     /// Comma-separated servers and throughput rows to skip.
@@ -321,18 +295,6 @@ fn execute(command: Command) -> Result<ExitCode> {
             raise_descriptor_limit()?;
             watchers.run().map(|()| ExitCode::SUCCESS)
         }
-        Command::Stub { listen, value, cpu, log } => {
-            if let Some(cpu) = cpu {
-                cpu::pin_to(cpu)?;
-            }
-            let listener = TcpListener::bind(listen)
-                .with_context(|| format!("failed to listen on {listen}"))?;
-            let behaviour = Behaviour { value_bytes: value, stall: None };
-            let log = log.as_deref().map(Log::create).transpose();
-            let log = log.context("--log: failed to create the file")?;
-            stub::serve(&listener, behaviour, log, &AtomicBool::new(false))?;
-            Ok(ExitCode::SUCCESS)
-        }
         Command::Compare(options) => options.compare(),
         Command::Render { json, output, readme } => {
             let results = read_results(&json)?;
@@ -349,11 +311,6 @@ fn execute(command: Command) -> Result<ExitCode> {
         Command::Smoke { server, directory } => {
             smoke::run(&server, &directory)?;
             Ok(ExitCode::SUCCESS)
-        }
-        Command::Bound { workload, json } => {
-            let workload = workload.workload()?;
-            let outcome = stub::load_stub(&workload, None, &cpu::Split::new()?)?;
-            print(&outcome, json)
         }
     }
 }

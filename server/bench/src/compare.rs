@@ -24,7 +24,7 @@ use crate::load;
 use crate::process::{Kind, Options, Servers, Transport};
 use crate::report::Outcome;
 use crate::workload::Operation;
-use plan::{Row, Runs};
+use plan::Row;
 use results::{Cell, RowResult, Run, Throughput};
 
 /// A run is disturbed if CPU steal time exceeds this share of the machine.
@@ -74,10 +74,10 @@ impl Comparison {
                 Options { transport, prefix: split.server_prefix(), ..Options::default() };
             let rows = plan::one_server(transport);
             one.extend(self.table(&self.one, Some(&split), &options, rows, &mut repeats_left));
-            drop(split);
-            let options = Options { transport, ..Options::default() };
-            let rows = plan::three_servers(transport);
-            three.extend(self.table(&self.three, None, &options, rows, &mut repeats_left));
+        }
+        if self.transports.contains(&Transport::Plaintext) {
+            let rows = plan::three_servers();
+            three = self.table(&self.three, None, &Options::default(), rows, &mut repeats_left);
         }
         Ok(Throughput {
             rounds: self.rounds,
@@ -97,10 +97,7 @@ impl Comparison {
         mut rows: Vec<Row>,
         repeats_left: &mut usize,
     ) -> Vec<RowResult> {
-        rows.retain(|row| match &self.only {
-            Some(only) => row.name.contains(only),
-            None => row.runs != Runs::OnRequest,
-        });
+        rows.retain(|row| self.only.as_ref().is_none_or(|only| row.name.contains(only)));
         if kinds.is_empty() || rows.is_empty() {
             return Vec::new();
         }

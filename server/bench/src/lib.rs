@@ -6,7 +6,7 @@
 //! cheaper than any server. Acknowledged writes are recorded and read back afterwards.
 //!
 //! - [`load`] runs one [`workload::Workload`] and returns a [`report::Outcome`].
-//! - [`stub`] is a server that does no work, for measuring the generator's own limit.
+//! - [`stub`] is a server that does no work, for measuring the limit of the machine.
 //! - [`watchers`] holds many sessions with watches through restarts.
 //! - [`compare`] compares the throughput of zab-server and Apache ZooKeeper.
 //! - [`parts`] has the other measurements, such as failover, memory and restart.

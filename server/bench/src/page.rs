@@ -53,13 +53,11 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         sections::throughput(results, &throughput_plots.concat()),
         sections::limit(results),
         sections::failover(results, &image("failover", plots::failover(results))?),
-        sections::stability(results),
         sections::memory(results, &image("memory", plots::memory(results))?),
         sections::restart(results),
         sections::join(results),
         sections::large_tree(results),
         sections::java_client(results),
-        sections::load_gen(results),
         sections::fan_out(results),
         sections::proxy(results),
         sections::find(results),
@@ -77,8 +75,7 @@ fn introduction(results: &Results, directory: &str) -> String {
          in the time of [one backup](#backup-and-restore), \
          or when the [leader freezes](#failover).\n\n\
          `make bench` generates the page and its [raw results]({directory}/results.json), which \
-         name the build of each part. `zab-bench compare --help` lists further parts, and \
-         `make bench-backup` measures backups. `make profile` counts the instructions of a \
+         name the build of each part. `make bench-backup` measures backups. `make profile` counts the instructions of a \
          request.\n",
         results.machine.zookeeper,
     )

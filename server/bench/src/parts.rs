@@ -2,7 +2,6 @@
 
 pub mod tool;
 
-mod cgroup;
 pub mod fill;
 mod standalone;
 mod warm;
@@ -12,12 +11,10 @@ pub mod fan_out;
 pub mod find;
 pub mod join;
 pub mod limit;
-pub mod load_gen;
 pub mod memory;
 pub mod proxy;
 pub mod real_clients;
 pub mod restart;
-pub mod stability;
 
 pub mod failover;
 pub mod java_client;

@@ -87,25 +87,23 @@ impl Kind {
     }
 }
 
-/// How the load and the servers' own traffic are sent.
+/// How the load is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
     /// Without encryption.
     #[default]
     Plaintext,
-    /// With mutual TLS, on the client and quorum ports.
+    /// With mutual TLS.
     Tls,
 }
 
 /// How servers are started.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// How the load and the servers' own traffic are sent.
+    /// How the load is sent.
     pub transport: Transport,
     /// A command that wraps each server, such as `taskset -c 0`.
     pub prefix: Vec<String>,
-    /// Whether the members connect to each other through fault-injecting links.
-    pub has_links: bool,
     /// Whether the servers get [`SHORT_TIMERS`].
     pub has_short_timers: bool,
 }
@@ -123,11 +121,7 @@ impl Servers {
     pub fn start(kind: &Kind, count: u8, directory: &Path, options: &Options) -> Result<Self> {
         delete_directory(directory)?;
         let program = kind.program(if count == 1 { (1024, 1024) } else { (512, 512) });
-        let routing = match (count, options.has_links) {
-            (1, _) => PeerRouting::Standalone,
-            (_, false) => PeerRouting::Direct,
-            (_, true) => PeerRouting::ThroughLinks,
-        };
+        let routing = if count == 1 { PeerRouting::Standalone } else { PeerRouting::Direct };
         let kinds = vec![if kind.is_java() { Java } else { Zab }; count.into()];
         let mut ensemble = Ensemble::in_directory(directory, &kinds, CONFIGURATION, routing)?;
         ensemble.prefix.clone_from(&options.prefix);

@@ -15,10 +15,8 @@ use crate::parts::java_client::ClientRun;
 use crate::parts::join::Join;
 use crate::parts::large_tree::LargeTree;
 use crate::parts::limit::Limit;
-use crate::parts::load_gen::LoadGen;
 use crate::parts::memory::{Growth, Item};
 use crate::parts::restart::Restarts;
-use crate::parts::stability::{Disturbance, Stability};
 use crate::parts::{find, proxy};
 
 /// A part of the benchmark that can run alone.
@@ -33,18 +31,14 @@ pub enum Part {
     Limit,
     /// Workloads through Apache ZooKeeper's Java client and Curator.
     JavaClient,
-    /// The load generator of Apache ZooKeeper's C client.
-    LoadGen,
     /// An empty follower joins an ensemble under load.
     Join,
     /// The restart from a snapshot and from the log.
     Restart,
     /// The cost of a write with one and with ten million znodes.
     LargeTree,
-    /// What real clients notice when a server fails or stalls.
+    /// What real clients notice when the leader fails or freezes.
     Failover,
-    /// The elections under pauses and CPU throttling.
-    Stability,
     /// The memory per znode, session and watch.
     Memory,
     /// One change to many watchers.
@@ -112,7 +106,6 @@ pub struct Results {
     #[serde(flatten)]
     pub throughput: Throughput,
     pub failover: BTreeMap<Fault, ByServer<Vec<Trial>>>,
-    pub stability: BTreeMap<Disturbance, ByServer<Stability>>,
     pub memory: BTreeMap<Item, ByServer<Growth>>,
     pub restart: ByServer<Restarts>,
     pub fan_out: ByServer<FanOut>,
@@ -120,7 +113,6 @@ pub struct Results {
     pub etcd: Option<Etcd>,
     pub proxy: Vec<proxy::Round>,
     pub find: Vec<find::Search>,
-    pub load_gen: ByServer<LoadGen>,
     pub java_client: ByServer<Vec<ClientRun>>,
     pub join: ByServer<Vec<Join>>,
     pub large_tree: ByServer<Vec<LargeTree>>,

@@ -23,19 +23,19 @@ pub struct SecurePorts {
 }
 
 /// Issues certificates and writes the servers' stores into `directory`. Returns the `zoo.cfg` lines
-/// for mutual TLS on the client and quorum ports, and the settings of the load generator.
+/// for mutual TLS on the client port, and the settings of the load generator.
 pub fn issue_certificates(directory: &Path) -> Result<(String, Arc<ClientConfig>)> {
     let authority = Authority::new("Benchmark CA");
     let identity = authority.issue("CN=benchmark", &["localhost", "127.0.0.1"]).pem();
     let key_store = write_file(directory, "key-store.pem", &identity)?;
     let trust_store = write_file(directory, "trust-store.pem", authority.pem())?;
-    let mut lines = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
-                     secureClientPortAddress=127.0.0.1\nsslQuorum=true\n"
-        .to_owned();
-    for prefix in ["ssl", "ssl.quorum"] {
-        lines += &format!("{prefix}.keyStore.location={}\n", key_store.display());
-        lines += &format!("{prefix}.trustStore.location={}\n", trust_store.display());
-    }
+    let lines = format!(
+        "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
+         secureClientPortAddress=127.0.0.1\n\
+         ssl.keyStore.location={}\nssl.trustStore.location={}\n",
+        key_store.display(),
+        trust_store.display(),
+    );
     let (identity, trusted) = (Some(identity.as_bytes()), authority.pem());
     let context = tls::Context::from_pem(&tls::Settings::default(), identity, trusted.as_bytes())?;
     Ok((lines, context.client_config()))

@@ -52,7 +52,7 @@ pub struct Behaviour {
 }
 
 /// Serves the connections of `listener` until `stop` is set.
-pub fn serve(
+fn serve(
     listener: &TcpListener,
     behaviour: Behaviour,
     log: Option<Log>,

@@ -12,10 +12,9 @@ use serde::Serialize;
 use crate::compare::Comparison;
 use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
-use crate::parts::stability::{self, Disturbance};
 use crate::parts::tool::Unavailable;
 use crate::parts::{
-    etcd, fan_out, find, java_client, join, large_tree, limit, load_gen, proxy, restart,
+    etcd, fan_out, find, java_client, join, large_tree, limit, proxy, restart,
 };
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
@@ -57,8 +56,7 @@ pub struct Sizes {
     /// Has no effect. Apache ZooKeeper gets the large tree unless --without skips it.
     #[arg(long = "large-java", hide = true)]
     _large_java: bool,
-    /// Seconds of each disturbance. load_gen runs twice as long, and a load of large-tree at least
-    /// four times as long.
+    /// A load of large-tree takes at least four times this many seconds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     long_seconds: u64,
     /// Number of requests of each load on etcd.
@@ -107,18 +105,6 @@ impl Suite {
         let zab = Kind::Zab(self.server.clone());
         match part {
             Part::Failover => self.failover(results),
-            Part::Stability => {
-                for disturbance in [Disturbance::Pauses, Disturbance::Throttling] {
-                    let into = results.stability.entry(disturbance).or_default();
-                    self.each(
-                        disturbance.name(),
-                        &self.tuned_kinds,
-                        into,
-                        missing,
-                        |kind, path| stability::measure(kind, path, disturbance, long),
-                    );
-                }
-            }
             Part::Memory => self.memory(results),
             Part::Restart | Part::Join | Part::Find if sizes.znodes == 0 => {}
             Part::Join => {
@@ -155,12 +141,6 @@ impl Suite {
                     java_client::measure(&self.tuned_kinds, path, rounds, measured, warm_up)
                 });
                 results.java_client = record("Java client", runs, missing).unwrap_or_default();
-            }
-            Part::LoadGen => {
-                let into = &mut results.load_gen;
-                self.each("load_gen", &self.tuned_kinds, into, missing, |kind, path| {
-                    load_gen::measure(kind, path, 2 * long, warm_up)
-                });
             }
             Part::Proxy => self.proxy(&zab, results),
             Part::Find => self.find(&zab, results),

@@ -14,22 +14,11 @@ pub const KEYS: u32 = 10_000;
 /// The duration of the unmeasured load before each run.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// When a row runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Runs {
-    /// In every comparison.
-    Always,
-    /// Only if it is selected by name. Other rows show much the same.
-    OnRequest,
-}
-
 /// One load, shown as one table row.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// The label in the table.
     pub name: String,
-    /// When the row runs.
-    pub runs: Runs,
     mix: Mix,
     sessions: usize,
     pace: Pace,
@@ -41,17 +30,16 @@ impl Row {
         shares: &str,
         sessions: usize,
         outstanding: usize,
-        runs: Runs,
     ) -> Self {
         let name = format!("{label} {sessions}×{outstanding}");
-        Self { name, runs, mix: mix(shares), sessions, pace: Pace::Outstanding(outstanding) }
+        Self { name, mix: mix(shares), sessions, pace: Pace::Outstanding(outstanding) }
     }
 
     fn open(name: &str, is_by_session: bool) -> Self {
         let mut mix = mix("1/1");
         mix.is_by_session = is_by_session;
         let pace = Pace::PerSecond(OFFERED_RATE);
-        Self { name: name.to_owned(), runs: Runs::Always, mix, sessions: 16, pace }
+        Self { name: name.to_owned(), mix, sessions: 16, pace }
     }
 
     /// Returns the workload of this row.
@@ -90,61 +78,49 @@ pub const READERS_ROW: &str = "8 readers beside 8 writers, 2000/s offered";
 
 /// The labels of the pipelined loads that differ only in their share of reads, with that share in
 /// percent.
-pub const READ_SHARES: [(&str, u32); 5] =
-    [("read", 100), ("90/10", 90), ("75/25", 75), ("50/50", 50), ("set", 0)];
+pub const READ_SHARES: [(&str, u32); 3] = [("read", 100), ("50/50", 50), ("set", 0)];
 
 /// Returns the load that warms up a JVM. It has the operations of all rows.
 #[must_use]
 pub fn warm_up() -> Row {
-    Row::closed("warm-up", "get=8,set=8,create=1,delete=1", 48, 16, Runs::Always)
+    Row::closed("warm-up", "get=8,set=8,create=1,delete=1", 48, 16)
 }
 
 /// Returns the pipelined writes of a standalone server.
 #[must_use]
 pub fn writes() -> Row {
-    Row::closed("set", "set", 64, 16, Runs::Always)
+    Row::closed("set", "set", 64, 16)
 }
 
 /// Returns the rows for a standalone server.
 #[must_use]
 pub fn one_server(transport: Transport) -> Vec<Row> {
     if transport == Transport::Tls {
-        return tls_rows(64, Runs::Always);
+        return vec![Row::closed("TLS read", "get", 64, 16), Row::closed("TLS set", "set", 64, 16)];
     }
     let mut rows = pipelined(64);
     rows.extend([
-        Row::closed("read", "get", 16, 1, Runs::OnRequest),
-        Row::closed("read", "get", 1, 1, Runs::Always),
-        Row::closed("set", "set", 16, 1, Runs::Always),
-        Row::closed("set", "set", 1, 1, Runs::Always),
+        Row::closed("read", "get", 1, 1),
+        Row::closed("set", "set", 16, 1),
+        Row::closed("set", "set", 1, 1),
         Row::open(OPEN_LOOP_ROW, false),
         Row::open(READERS_ROW, true),
-        Row::closed("create", "create", 16, 16, Runs::OnRequest),
     ]);
     rows
 }
 
 /// Returns the rows for three servers. Sessions are spread over the servers.
 #[must_use]
-pub fn three_servers(transport: Transport) -> Vec<Row> {
-    match transport {
-        Transport::Tls => tls_rows(48, Runs::OnRequest),
-        Transport::Plaintext => pipelined(48),
-    }
+pub fn three_servers() -> Vec<Row> {
+    pipelined(48)
 }
 
 /// Returns a row for each share of reads.
 fn pipelined(sessions: usize) -> Vec<Row> {
     let row = |(label, percent)| {
-        let runs = if matches!(percent, 75 | 90) { Runs::OnRequest } else { Runs::Always };
-        Row::closed(label, &format!("{percent}/{}", 100 - percent), sessions, 16, runs)
+        Row::closed(label, &format!("{percent}/{}", 100 - percent), sessions, 16)
     };
     READ_SHARES.map(row).to_vec()
-}
-
-fn tls_rows(sessions: usize, runs: Runs) -> Vec<Row> {
-    let row = |(label, shares)| Row::closed(label, shares, sessions, 16, runs);
-    [("TLS read", "get"), ("TLS set", "set")].map(row).to_vec()
 }
 
 fn mix(text: &str) -> Mix {

@@ -10,7 +10,7 @@ use crate::cpu::CpuShares;
 use crate::parts::failover::Fault;
 use crate::parts::java_client::{ClientRun, WARM_UP_ROUNDS};
 use crate::parts::real_clients::{self, Library};
-use crate::parts::{fan_out, find, join, large_tree, load_gen, memory, proxy};
+use crate::parts::{fan_out, find, join, large_tree, memory, proxy};
 use crate::process::SHORT_TIMERS;
 use crate::results::Results;
 use crate::statistics::median;
@@ -80,31 +80,6 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
             rows
         ),
         SHORT_TIMERS.map(|(key, value)| format!("`{key}={value}`")).join(", "),
-    )
-}
-
-pub(super) fn stability(results: &Results) -> String {
-    if results.stability.is_empty() {
-        return String::new();
-    }
-    let rows = results.stability.iter().map(|(disturbance, results)| {
-        let cells = both(results, |it| {
-            let failure = it.load_failure.as_ref().and_then(|failure| failure.lines().next());
-            let failure = failure.map(|failure| format!("; {failure}")).unwrap_or_default();
-            format!("{} in {} interruptions{failure}", it.elections, it.interruptions)
-        });
-        format!("{} | {cells}", disturbance.name())
-    });
-    format!(
-        "\n## Unwanted elections\n\n\
-         A short failure timeout must not replace a leader that is only slow. Apache ZooKeeper is \
-         tuned as for failover, because its default timeout of 10 s outlasts these runs.\n{}\n\
-         - **Pauses:** the three servers are suspended in turn, 400 ms apart, under 500 writes \
-         per second.\n\
-         - **Throttling:** each server gets 10 ms of CPU in 100 ms, a Kubernetes limit of `100m`. \
-         Twelve sessions keep 64 writes in flight each. An interruption is a period in which a \
-         server was throttled.\n",
-        table("Measure | zab | Java tuned", rows),
     )
 }
 
@@ -231,10 +206,8 @@ pub(super) fn throughput(results: &Results, plots: &str) -> String {
          - **Configuration:** a row for one server tries Apache ZooKeeper's default and tuned \
          settings in the first round. The one with the higher throughput continues, or at an \
          offered rate the one with the lower p99. Three servers run only tuned.\n\
-         - **TLS:** version 1.3 with client certificates, and `sslQuorum` for three servers. \
+         - **TLS:** version 1.3 with client certificates. \
          Apache ZooKeeper uses Netty and the JDK's TLS provider.\n\
-         - **More rows:** `server/bench/src/compare/plan.rs` lists rows that run on request, as \
-         in `make bench BENCH_OPTIONS=\"--only create\"`.\n\
          - **CPU/op:** the servers' user and system time per operation. Noise affects it \
          least.\n{plots}{}",
         results.rounds,
@@ -359,29 +332,6 @@ pub(super) fn java_client(results: &Results) -> String {
          - **Limit:** the process that uses at least {:.0} % of its CPU, including a JVM's \
          compiler. If neither does, they wait for each other and for the disk.\n",
         SATURATED * 100.0,
-    )
-}
-
-pub(super) fn load_gen(results: &Results) -> String {
-    let results = &results.load_gen;
-    if results.is_empty() {
-        return String::new();
-    }
-    let rates = load_gen::PHASES.iter().enumerate().map(|(phase, (name, _))| {
-        format!("{name}, ops/s | {}", both(results, |it| thousands(it.rates[phase])))
-    });
-    let totals = [
-        format!("CPU/op | {}", both(results, |it| format!("{:.2} µs", it.cpu_us))),
-        format!("Limit | {}", both(results, |it| limited_by(it.cpu).to_owned())),
-    ];
-    format!(
-        "\n## Another load generator\n\n\
-         `load_gen` is part of Apache ZooKeeper's C client, from Debian's `zookeeper-bin`. On one \
-         pipelining session, it creates, sets, reads and deletes {} znodes in a cycle. The first \
-         half of the cycles is the warm-up. The CPUs and the limit are as for the Java \
-         client.\n{}",
-        count(load_gen::CHILDREN),
-        table("Measure | zab | Java", rates.chain(totals)),
     )
 }
 

@@ -1,22 +1,23 @@
-//! Measures what applications notice when a server of an ensemble fails or stalls.
+//! Measures what applications notice when a server of an ensemble fails or freezes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::local::links::Link;
 use e2e::local::proxy::LocalProxy;
 use e2e::local::server::{Server, TIMEOUT};
-use e2e::local::stall::{self, Stall};
 use e2e::wait::poll_for;
+use jute::request::SetDataRequest;
+use jute::response::StatResponse;
+use jute::{Decode as _, OpCode};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
+use testkit::raw_client::RawClient;
 
 use super::real_clients::{Library, Noticed, Writers};
-use super::stability::epoch;
-use super::tool::Unavailable;
 use crate::process::{Kind, Options, Servers};
 
 /// How long the clients write before the first trial's fault.
@@ -31,12 +32,7 @@ const AFTER_FAULT: Duration = Duration::from_secs(1);
 /// How long the clients write after a fault has ended, so that the delayed writes complete.
 const AFTER_RECOVERY: Duration = Duration::from_secs(2);
 
-/// How long the leader's disk stalls. It exceeds `syncLimit`.
-const LONG_STALL: Duration = Duration::from_secs(12);
-
-/// Each disk stalls once in each round of this length.
-const ROUND_MS: u64 = 10_000;
-const ROUNDS: u64 = 15;
+const SESSION_TIMEOUT_MS: i32 = 30_000;
 
 const FREEZES: usize = 4;
 const FREEZE: Duration = Duration::from_millis(1500);
@@ -54,15 +50,8 @@ pub enum Fault {
     Killed,
     /// The leader gets SIGSTOP.
     Hung,
-    /// The leader's peer traffic is withheld without an error, in both directions.
-    CutOff,
     /// The leader is frozen four times for 1.5 s.
     Freezes,
-    /// The syncs of each server block for 1 to 3 s in every 10 s, for 150 s.
-    ShortStalls,
-    /// The leader's syncs block for 12 s.
-    #[value(alias = "own-disk-stalled")]
-    DiskStalled,
     /// The leader gets SIGKILL, and the clients use `zab proxy`.
     KilledBehindProxy,
     /// The leader gets SIGSTOP, and the clients use `zab proxy`.
@@ -77,10 +66,7 @@ impl Fault {
             Self::Stopped => "Leader stopped",
             Self::Killed => "Leader killed",
             Self::Hung => "Leader hung",
-            Self::CutOff => "Leader cut off",
             Self::Freezes => "Leader frozen",
-            Self::ShortStalls => "Short disk stalls",
-            Self::DiskStalled => "Long disk stall",
             Self::KilledBehindProxy => "Leader killed, proxy",
             Self::HungBehindProxy => "Leader hung, proxy",
         }
@@ -93,10 +79,7 @@ impl Fault {
             Self::Stopped => "it gets SIGTERM, on which zab-server transfers its leadership",
             Self::Killed => "it gets SIGKILL",
             Self::Hung => "it gets SIGSTOP, and never continues",
-            Self::CutOff => "relays silently withhold its peer traffic",
             Self::Freezes => "it is suspended four times for 1.5 s",
-            Self::ShortStalls => "each server's syncs block for 1 to 3 s in every 10 s, for 150 s",
-            Self::DiskStalled => "the leader's syncs block for 12 s",
             Self::KilledBehindProxy => {
                 "all clients use [the proxy](proxy.md#crashes), and those of the leader count too"
             }
@@ -107,10 +90,10 @@ impl Fault {
     }
 
     /// Whether Apache ZooKeeper's reaction depends on `syncLimit`. It notices a closed connection
-    /// at once, and its leader commits without its own disk.
+    /// at once.
     #[must_use]
     pub fn depends_on_timers(self) -> bool {
-        !matches!(self, Self::Stopped | Self::Killed | Self::DiskStalled)
+        !matches!(self, Self::Stopped | Self::Killed)
     }
 
     /// Whether the clients use `zab proxy`, which hides no fault of Apache ZooKeeper.
@@ -121,7 +104,7 @@ impl Fault {
 
     /// Whether the leader does not come back.
     fn is_lasting(self) -> bool {
-        self.has_proxy() || matches!(self, Self::Stopped | Self::Killed | Self::Hung | Self::CutOff)
+        self != Self::Freezes
     }
 }
 
@@ -137,19 +120,12 @@ pub struct Trial {
 
 /// Runs `trials` trials of a fault. Each has a new ensemble of three.
 pub fn measure(kind: &Kind, directory: &Path, fault: Fault, trials: usize) -> Result<Vec<Trial>> {
-    let stalls_disk = matches!(fault, Fault::ShortStalls | Fault::DiskStalled);
-    let prefix = if stalls_disk {
-        stall::prefix(directory).context(Unavailable("stalling a disk needs a C compiler"))?
-    } else {
-        Vec::new()
-    };
-    let (has_links, has_short_timers) = (fault == Fault::CutOff, kind.is_tuned());
-    let options = Options { prefix, has_links, has_short_timers, ..Options::default() };
+    let options = Options { has_short_timers: kind.is_tuned(), ..Options::default() };
     let mut results = Vec::new();
     for number in 0..u32::try_from(trials)? {
         let servers = Servers::start(kind, 3, &directory.join("ensemble"), &options)?;
         let delay = BEFORE_FAULT + PHASE_STEP * number;
-        results.push(trial(kind, &servers, directory, fault, delay)?);
+        results.push(trial(kind, &servers, fault, delay)?);
     }
     Ok(results)
 }
@@ -157,7 +133,6 @@ pub fn measure(kind: &Kind, directory: &Path, fault: Fault, trials: usize) -> Re
 fn trial(
     kind: &Kind,
     servers: &Servers,
-    directory: &Path,
     fault: Fault,
     delay: Duration,
 ) -> Result<Trial> {
@@ -180,7 +155,7 @@ fn trial(
     let excluded = if is_disconnecting { sessions_of(leader)? } else { BTreeSet::new() };
     writers.values_mut().for_each(|it| it.begin(&excluded));
 
-    inject(fault, servers, directory)?;
+    inject(fault, servers)?;
     sleep(if fault.is_lasting() { AFTER_FAULT } else { AFTER_RECOVERY });
 
     let mut trial = Trial { elections: 0, clients: BTreeMap::new() };
@@ -204,16 +179,13 @@ fn sessions_of(server: &Server) -> Result<BTreeSet<i64>> {
 }
 
 /// Causes `fault`. If it is not lasting, this returns when it has ended.
-fn inject(fault: Fault, servers: &Servers, directory: &Path) -> Result<()> {
+fn inject(fault: Fault, servers: &Servers) -> Result<()> {
     let (members, leader) = (servers.members(), servers.leader()?);
     let process = Pid::from_raw(members[leader].process_id().try_into()?).context("no process")?;
     match fault {
         Fault::Stopped => kill_process(process, Signal::TERM)?,
         Fault::Killed | Fault::KilledBehindProxy => kill_process(process, Signal::KILL)?,
         Fault::Hung | Fault::HungBehindProxy => kill_process(process, Signal::STOP)?,
-        Fault::CutOff => {
-            servers.ensemble.links().set_between(&[u8::try_from(leader + 1)?], Link::Silent);
-        }
         Fault::Freezes => {
             for _ in 0..FREEZES {
                 let leader = members[poll_for(TIMEOUT, "a leader", || servers.leader().map(Some))?];
@@ -223,36 +195,17 @@ fn inject(fault: Fault, servers: &Servers, directory: &Path) -> Result<()> {
                 sleep(BETWEEN_FREEZES);
             }
         }
-        Fault::ShortStalls => std::thread::scope(|scope| {
-            let stalls =
-                |(disk, server)| scope.spawn(move || stall_in_each_round(disk, directory, server));
-            let threads = Vec::from_iter((0..).zip(members.iter().copied()).map(stalls));
-            threads.into_iter().try_for_each(|it| it.join().expect("a stall does not panic"))
-        })?,
-        Fault::DiskStalled => ensure!(stall(directory, members[leader], LONG_STALL)?, NO_SYNC),
     }
     Ok(())
 }
 
-const NO_SYNC: &str = "no sync was blocked; expected a server that is linked dynamically";
-
-/// Stalls a disk on a fixed schedule, in which the stalls of two disks sometimes overlap.
-fn stall_in_each_round(disk: u64, directory: &Path, server: &Server) -> Result<()> {
-    let mut has_blocked = false;
-    for round in 0..ROUNDS {
-        let start = (round * 2900 + disk * 3700 + round * round * disk * 1300) % 7000;
-        let length = 1000 + (round * 700 + disk * 1100) % 2001;
-        sleep(Duration::from_millis(start));
-        has_blocked |= stall(directory, server, Duration::from_millis(length))?;
-        sleep(Duration::from_millis(ROUND_MS - start - length));
-    }
-    ensure!(has_blocked, NO_SYNC);
-    Ok(())
-}
-
-/// Blocks the syncs of `server`. Returns whether it attempted one.
-fn stall(directory: &Path, server: &Server, duration: Duration) -> Result<bool> {
-    let stall = Stall::begin(directory, server)?;
-    sleep(duration);
-    stall.end()
+/// Returns the epoch of a new write.
+fn epoch(address: SocketAddr) -> Result<i64> {
+    poll_for(TIMEOUT, "a write", || {
+        let request = SetDataRequest { path: "/".into(), data: None, version: -1 };
+        let mut client = RawClient::connect(address, SESSION_TIMEOUT_MS)?;
+        let body = client.call(OpCode::SetData, &request)?.expect_ok(|| "set /".to_owned())?;
+        client.close()?;
+        Ok(Some(StatResponse::decode_all(&body)?.stat.mzxid >> 32))
+    })
 }

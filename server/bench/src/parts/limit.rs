@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::warm;
-use crate::compare::plan::{self, Runs};
+use crate::compare::plan::{self, Row};
 use crate::process::{Kind, Transport};
 use crate::report::Outcome;
 use crate::stub::{self, Log};
@@ -32,7 +32,7 @@ pub fn measure(zab: &Kind, directory: &Path, rounds: usize, measured: Duration) 
     let split = cpu::Split::new()?;
     let servers = warm::start(zab, &directory.join("server"), &split, Duration::ZERO)?;
     let mut rows = plan::one_server(Transport::Plaintext);
-    rows.retain(|row| row.runs == Runs::Always || row.name.starts_with("90/10"));
+    rows.insert(1, Row::closed("90/10", "90/10", 64, 16));
     let mut limit = Limit::default();
     for row in rows.iter().filter(|row| row.measures_rate()) {
         let rate = |outcome: Outcome| -> Result<f64> {

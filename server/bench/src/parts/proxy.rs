@@ -11,7 +11,7 @@ use e2e::scratch::free_port;
 use serde::{Deserialize, Serialize};
 
 use super::standalone::process_figure;
-use crate::compare::plan::{Row, Runs};
+use crate::compare::plan::Row;
 use crate::cpu;
 use crate::load::{self, Target};
 use crate::process::{Kind, Options, Servers};
@@ -53,7 +53,7 @@ pub fn measure(
     proxy.wait_until("the proxy listens", TIMEOUT, || TcpStream::connect(address).is_ok())?;
     let proxied = Target { servers: vec![address], processes: vec![proxy.id()], ..direct.clone() };
     let read = |sessions, in_flight| -> Result<[Outcome; 2]> {
-        let row = Row::closed("read", "get", sessions, in_flight, Runs::Always);
+        let row = Row::closed("read", "get", sessions, in_flight);
         let workload = row.workload(measured);
         let outcomes = [load::run(&workload, &direct)?, load::run(&workload, &proxied)?];
         match outcomes.iter().find_map(Outcome::failure) {
