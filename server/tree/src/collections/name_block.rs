@@ -16,6 +16,17 @@ pub(crate) const NAMES_MAX: usize = 32;
 /// The offset of the first entry.
 pub(crate) const START: usize = 1;
 
+/// The size of the length that precedes a name in a Jute list.
+const LENGTH_BYTES: usize = 4;
+
+const ELEMENT_BYTES_MAX: usize = LENGTH_BYTES + NAME_BYTES_MAX;
+
+/// The most bytes that the names of a block take in a Jute list.
+pub(crate) const LIST_BYTES_MAX: usize = NAMES_MAX * ELEMENT_BYTES_MAX;
+
+/// The size of a prefix that is copied with two vector instructions.
+const SHORT_PREFIX_BYTES: usize = 32;
+
 /// Returns the length of the common prefix, up to [`NAME_BYTES_MAX`].
 #[inline]
 pub(crate) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
@@ -100,6 +111,40 @@ impl NameBlock {
             visit(&name[..shared + suffix.len()]);
             offset = end;
         }
+    }
+
+    /// Writes the names into `list` as the elements of a Jute list, in order. Returns their size.
+    ///
+    /// A name's prefix and suffix are copied separately. A CPU waits if it must read bytes that
+    /// were just written by several smaller copies, which assembling each name first would cause.
+    pub(crate) fn encode(&self, list: &mut [u8; LIST_BYTES_MAX]) -> usize {
+        // It holds the bytes that the current name shares with the previous one.
+        let mut prefix = [0; NAME_BYTES_MAX];
+        let mut previous = EncodedName { shared: 0, suffix: &[], end: START };
+        let mut size = 0;
+        while let Some(name) = self.entry(previous.end) {
+            let EncodedName { shared, suffix, .. } = name;
+            if shared > previous.shared {
+                prefix[previous.shared..][..previous.suffix.len()].copy_from_slice(previous.suffix);
+            }
+            let length = shared + suffix.len();
+            let (header, text) = list[size..][..ELEMENT_BYTES_MAX].split_at_mut(LENGTH_BYTES);
+            header.copy_from_slice(&(length as u32).to_be_bytes());
+            // Copies of a fixed size need no call. Later copies overwrite the excess.
+            if shared <= SHORT_PREFIX_BYTES {
+                text[..SHORT_PREFIX_BYTES].copy_from_slice(&prefix[..SHORT_PREFIX_BYTES]);
+            } else {
+                text[..shared].copy_from_slice(&prefix[..shared]);
+            }
+            if let [last] = suffix {
+                text[shared] = *last;
+            } else {
+                text[shared..length].copy_from_slice(suffix);
+            }
+            size += LENGTH_BYTES + length;
+            previous = name;
+        }
+        size
     }
 
     /// Finds the position of `name` without decompressing any name. An entry that shares more with

@@ -8,7 +8,12 @@
 use std::mem;
 use std::sync::Arc;
 
-use crate::collections::name_block::{self, NAME_BYTES_MAX, NAMES_MAX, NameBlock, common_prefix};
+use bytes::BytesMut;
+use jute::Encode as _;
+
+use crate::collections::name_block::{
+    self, LIST_BYTES_MAX, NAME_BYTES_MAX, NAMES_MAX, NameBlock, common_prefix,
+};
 use crate::memory;
 
 /// The most children of a branch. The first change after a clone copies that many pointers per
@@ -315,6 +320,26 @@ pub(crate) struct NameCursor {
 }
 
 impl NameCursor {
+    /// Appends the names of whole leaves to `out` as list elements, until `out` holds at least
+    /// `length` bytes. It must not follow [`advance`](Self::advance), which stops inside a leaf.
+    pub(crate) fn encode(&mut self, length: usize, out: &mut BytesMut) {
+        debug_assert!(self.block.is_none());
+        let mut list = [0; LIST_BYTES_MAX];
+        while out.len() < length
+            && let Some(node) = self.pending.pop()
+        {
+            match node {
+                Node::Empty => {}
+                Node::Block(block) => {
+                    let size = block.encode(&mut list);
+                    out.extend_from_slice(&list[..size]);
+                }
+                Node::Long(name) => Some(&*name).encode(out),
+                Node::Branch(children) => self.pending.extend(children.iter().rev().cloned()),
+            }
+        }
+    }
+
     #[inline]
     pub(crate) fn advance(&mut self) -> Option<&[u8]> {
         loop {
@@ -369,6 +394,7 @@ mod tests {
         assert!(visited.iter().eq(model));
         model.iter().for_each(|name| assert_eq!(cursor.advance(), Some(&name[..])));
         assert_eq!(cursor.advance(), None);
+        check_encoding(set, model);
         assert_eq!(set.first(), model.first().map(Vec::as_slice));
         let shared: usize = visited.windows(2).map(|pair| common_prefix(&pair[0], &pair[1])).sum();
         let counted: usize = model.iter().map(|name| name.len().min(NAME_BYTES_MAX)).sum();
@@ -376,6 +402,20 @@ mod tests {
             (set.len(), set.name_bytes(), set.suffix_bytes),
             (model.len(), model.iter().map(Vec::len).sum(), counted - shared)
         );
+    }
+
+    fn check_encoding(set: &NameSet, model: &Model) {
+        let mut expected = BytesMut::new();
+        model.iter().for_each(|name| Some(&name[..]).encode(&mut expected));
+        let mut cursor = set.cursor();
+        let mut encoded = BytesMut::new();
+        while encoded.len() < expected.len() {
+            let before = encoded.len();
+            cursor.encode(before + 1, &mut encoded);
+            assert!((1..=LIST_BYTES_MAX).contains(&(encoded.len() - before)));
+        }
+        cursor.encode(usize::MAX, &mut encoded);
+        assert_eq!(encoded, expected);
     }
 
     fn leaves(node: &Node) -> usize {
@@ -404,6 +444,18 @@ mod tests {
             }
             assert!(matches!(set.root, Node::Empty));
             clones.iter().for_each(|(set, model)| check(set, model));
+        }
+    }
+
+    #[test]
+    fn names_are_encoded_with_prefixes_of_any_length() {
+        for prefix_bytes in 0..=NAME_BYTES_MAX - 2 {
+            let prefix = String::from_iter(('a'..='z').cycle().take(prefix_bytes));
+            let names = (0..100).map(|number| format!("{prefix}{number:02}").into_bytes());
+            let model = Model::from_iter(names);
+            let mut set = NameSet::default();
+            model.iter().for_each(|name| insert(&mut set, name));
+            check_encoding(&set, &model);
         }
     }
 

@@ -334,13 +334,9 @@ impl NameList {
     }
 
     /// Appends the next names to `out` as list elements. Stops when no names are left or `out`
-    /// holds at least `length` bytes, which it exceeds by at most one name.
+    /// holds at least `length` bytes, which it exceeds by at most 32 short names or a long one.
     pub fn next_chunk(&mut self, length: usize, out: &mut BytesMut) {
-        while out.len() < length
-            && let Some(name) = self.cursor.advance()
-        {
-            Some(name).encode(out);
-        }
+        self.cursor.encode(length, out);
     }
 }
 
