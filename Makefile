@@ -94,7 +94,7 @@ lab-down: ## remove the lab, and list what stays on the host
 	@$(lab) down
 
 ROUNDS ?= 3
-SECONDS ?= 10
+SECONDS ?= 5
 BENCHMARKS ?= docs/benchmarks.md
 # The parts to measure again, such as failover,memory. They are merged into docs/benchmarks/results.json.
 PARTS ?=
@@ -111,7 +111,7 @@ bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=
 	$(if $(filter docs/benchmarks.md,$(BENCHMARKS)),$(release)/zab-bench render --output $(BENCHMARKS) --readme README.md)
 
 .PHONY: bench-backup
-bench-backup: ## measure backups and restores of a million znodes, and write the last section of docs/benchmarks.md
+bench-backup: ## measure backups and restores of a million znodes, and write the last section of docs/benchmarks.md (igzip)
 	cargo build --profile release-quick -p zab-cli
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench backup --server $(release)/zab-server --cli $(release)-quick/zab --output $(BENCHMARKS) \

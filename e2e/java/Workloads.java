@@ -20,12 +20,14 @@ import org.apache.zookeeper.ZooKeeper;
  * The workloads of server/bench/src/parts/java_client.rs. It prints one line of JSON for each measured
  * round, workload and server, in that order.
  *
- * <p>Usage: java Workloads.java MEASURED_MS WARM_UP_ROUNDS ROUNDS [CONNECT_STRING SERVER_PROCESS_ID]...
+ * <p>Usage: java Workloads.java WARM_UP_MS MEASURED_MS WARM_UP_ROUNDS ROUNDS LOCK_ROUNDS
+ * [CONNECT_STRING SERVER_PROCESS_ID]...
  */
 public class Workloads {
     static final int THREADS = 16;
     static final int IN_FLIGHT = 256;
     static final int LOCK_SESSIONS = 8;
+    static final String LOCK = "Curator lock, " + LOCK_SESSIONS + " sessions";
     static final byte[] VALUE = new byte[100];
     static final String[] PATHS = new String[1000];
 
@@ -47,16 +49,23 @@ public class Workloads {
 
     public static void main(String[] arguments) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
-        long measuredMs = Long.parseLong(arguments[0]);
+        long warmUpMs = Long.parseLong(arguments[0]);
+        long measuredMs = Long.parseLong(arguments[1]);
+        int warmUpRounds = Integer.parseInt(arguments[2]);
+        int rounds = Integer.parseInt(arguments[3]);
+        int lockRounds = Integer.parseInt(arguments[4]);
         List<Server> servers = new ArrayList<>();
-        for (int index = 3; index < arguments.length; index += 2) {
+        for (int index = 5; index < arguments.length; index += 2) {
             ProcessHandle process = ProcessHandle.of(Long.parseLong(arguments[index + 1])).orElseThrow();
             servers.add(new Server(process, workloads(arguments[index])));
         }
-        for (int round = -Integer.parseInt(arguments[1]); round < Integer.parseInt(arguments[2]); round++) {
+        for (int round = -warmUpRounds; round < lockRounds; round++) {
             for (String name : servers.get(0).workloads().keySet()) {
+                if (round >= rounds && !name.equals(LOCK)) {
+                    continue;
+                }
                 for (Server server : servers) {
-                    long durationMs = round < 0 ? measuredMs / 2 : measuredMs;
+                    long durationMs = round < 0 ? warmUpMs : measuredMs;
                     String result = run(name, server.workloads().get(name), server.process(), durationMs);
                     if (round >= 0) {
                         System.out.println(result);
@@ -96,7 +105,7 @@ public class Workloads {
         }));
         workloads.put("asynchronous reads", asynchronous(first, false));
         workloads.put("asynchronous writes", asynchronous(first, true));
-        workloads.put("Curator lock, " + LOCK_SESSIONS + " sessions", threads(LOCK_SESSIONS, (thread, number) -> {
+        workloads.put(LOCK, threads(LOCK_SESSIONS, (thread, number) -> {
             locks.get(thread).acquire();
             locks.get(thread).release();
         }));

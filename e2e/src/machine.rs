@@ -64,8 +64,12 @@ impl Machine {
     #[must_use]
     pub fn hardware(&self) -> String {
         format!(
-            "{} × {}, {} MiB of memory, Linux {}, {}",
-            self.processors, self.processor, self.memory_mib, self.kernel, self.disk
+            "{} × {}, {} GiB of memory, Linux {}, {}",
+            self.processors,
+            self.processor,
+            self.memory_mib.div_ceil(1024),
+            self.kernel,
+            self.disk
         )
     }
 }

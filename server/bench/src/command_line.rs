@@ -22,6 +22,7 @@ use bench::workload::{Mix, Pace, PathShape, Workload};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use e2e::machine::Machine;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde::de::DeserializeOwned;
 
 /// Load generator for ZooKeeper servers. Measures throughput, latency and CPU time per operation.
 #[derive(Parser)]
@@ -56,9 +57,9 @@ enum Command {
     Watch(Watchers),
     /// Compare zab-server with Apache ZooKeeper: failover, memory, restart and throughput.
     Compare(Box<CompareOptions>),
-    /// Write the report of `compare` and its plots from saved results.
+    /// Write the report and its plots from saved results.
     Render {
-        /// The file that `compare --json` wrote.
+        /// The file that `compare --json` wrote. A backup.json beside it is rendered too.
         #[arg(long, default_value = "docs/benchmarks/results.json")]
         json: PathBuf,
         /// Write the Markdown report to this file instead of standard output.
@@ -104,7 +105,8 @@ struct CompareOptions {
     /// Comma-separated parts to run (default: all but find, or throughput with --only).
     #[arg(long, value_enum, value_delimiter = ',')]
     parts: Vec<Part>,
-    /// Number of runs for each load and server.
+    /// Number of runs for each load and server. The loads whose tail latency varies most get two
+    /// more for each run after the first.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Measured duration of each run, in seconds.
@@ -216,7 +218,7 @@ struct TargetOptions {
 #[derive(Args)]
 struct WorkloadOptions {
     /// Operation mix: `get`, `90/10` (reads/writes) or `get=80,create=10,delete=10`. The operations
-    /// are get, exists, children, set, create, delete and sync.
+    /// are get, exists, children, set, create, delete, sync and multi.
     #[arg(long, default_value = "get")]
     mix: Mix,
     /// Number of sessions, each with its own connection.
@@ -298,6 +300,10 @@ fn execute(command: Command) -> Result<ExitCode> {
         Command::Compare(options) => options.compare(),
         Command::Render { json, output, readme } => {
             let results = read_results(&json)?;
+            let backup = json.with_file_name("backup.json");
+            if let Some(page) = output.as_deref().filter(|_| backup.exists()) {
+                write_backup_section(&read_results(&backup)?, page)?;
+            }
             if let Some(path) = readme {
                 write(&path, &page::readme_with_figures(&read(&path)?, &results)?)?;
             }
@@ -368,6 +374,7 @@ impl CompareOptions {
         let comparison = Comparison {
             one: if with(Without::One) { all_kinds.clone() } else { none() },
             three: if with(Without::Three) { tuned_kinds.clone() } else { none() },
+            applications: if with(Without::One) { tuned_kinds.clone() } else { none() },
             transports: [
                 (Without::Plaintext, Transport::Plaintext),
                 (Without::Tls, Transport::Tls),
@@ -401,7 +408,7 @@ fn raise_descriptor_limit() -> Result<()> {
     Ok(setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?)
 }
 
-fn read_results(path: &Path) -> Result<Results> {
+fn read_results<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let text = std::fs::read_to_string(path)
         .with_context(|| format!("failed to read {}", path.display()))?;
     serde_json::from_str(&text).with_context(|| format!("failed to parse {}", path.display()))
@@ -439,15 +446,17 @@ impl BackupOptions {
         if let Some(path) = &self.json {
             write(path, &(serde_json::to_string(&results)? + "\n"))?;
         }
-        let section = backup::markdown::section(&results);
         match &self.output {
-            Some(path) => {
-                write(path, &[backup::markdown::split(&read(path)?).0, &section].concat())?
-            }
-            None => print!("{section}"),
+            Some(page) => write_backup_section(&results, page)?,
+            None => print!("{}", backup::markdown::section(&results)),
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn write_backup_section(results: &backup::Results, page: &Path) -> Result<()> {
+    let section = backup::markdown::section(results);
+    write(page, &[backup::markdown::split(&read(page)?).0, &section].concat())
 }
 
 /// Returns the text of a page, which is empty if the file does not exist.

@@ -21,7 +21,7 @@ use anyhow::Result;
 
 use crate::cpu;
 use crate::load;
-use crate::process::{Kind, Options, Servers, Transport};
+use crate::process::{Kind, Options, Servers, Transport, delete_directory};
 use crate::report::Outcome;
 use crate::workload::Operation;
 use plan::Row;
@@ -40,6 +40,9 @@ const PAUSE_BETWEEN_RUNS: Duration = Duration::from_millis(100);
 /// The maximum number of repeats in a whole comparison. It bounds the duration on a busy machine.
 const REPEATS_MAX: usize = 2;
 
+/// The heap of the JVM that gets large values. Apache ZooKeeper keeps its last 500 writes in memory.
+const LARGE_VALUES_HEAP_MIB: u32 = 3 << 10;
+
 /// The parameters of a comparison.
 #[derive(Clone, Debug)]
 pub struct Comparison {
@@ -47,6 +50,8 @@ pub struct Comparison {
     pub one: Vec<Kind>,
     /// The contenders in the three-server table.
     pub three: Vec<Kind>,
+    /// The contenders in the table with the requests of applications.
+    pub applications: Vec<Kind>,
     /// The transports to measure. Each has its own rows and server processes.
     pub transports: Vec<Transport>,
     /// The number of runs for each contender in a row.
@@ -66,47 +71,53 @@ pub struct Comparison {
 impl Comparison {
     /// Runs the comparison and prints progress to standard error.
     pub fn run(&self) -> Result<Throughput> {
-        let (mut one, mut three) = (Vec::new(), Vec::new());
-        let mut repeats_left = REPEATS_MAX;
-        for &transport in &self.transports {
-            let split = cpu::Split::new()?;
-            let options =
-                Options { transport, prefix: split.server_prefix(), ..Options::default() };
-            let rows = plan::one_server(transport);
-            one.extend(self.table(&self.one, Some(&split), &options, rows, &mut repeats_left));
-        }
-        if self.transports.contains(&Transport::Plaintext) {
-            let rows = plan::three_servers();
-            three = self.table(&self.three, None, &Options::default(), rows, &mut repeats_left);
-        }
-        Ok(Throughput {
+        let mut results = Throughput {
             rounds: self.rounds,
             seconds: self.measured.as_secs_f64(),
             java_warm_up_seconds: self.java_warm_up.as_secs_f64(),
-            one,
-            three,
-        })
+            ..Throughput::default()
+        };
+        let mut repeats = REPEATS_MAX;
+        let repeats_left = &mut repeats;
+        let split = cpu::Split::new()?;
+        let pinned = Options { prefix: split.server_prefix(), ..Options::default() };
+        for &transport in &self.transports {
+            let options = Options { transport, ..pinned.clone() };
+            let rows = plan::one_server(transport);
+            results.one.extend(self.table(&self.one, 1, &options, rows, repeats_left)?);
+        }
+        if self.transports.contains(&Transport::Plaintext) {
+            let options = Options { heap_mib: Some(LARGE_VALUES_HEAP_MIB), ..pinned };
+            let rows = plan::applications();
+            results.applications =
+                self.table(&self.applications, 1, &options, rows, repeats_left)?;
+            drop(split);
+            let rows = plan::three_servers();
+            results.three = self.table(&self.three, 3, &Options::default(), rows, repeats_left)?;
+        }
+        Ok(results)
     }
 
-    /// Runs `rows` on one server with the CPUs of `split`, or without it on three servers.
+    /// Runs `rows` on `count` servers of each kind. Their data is deleted unless a run failed.
     fn table(
         &self,
         kinds: &[Kind],
-        split: Option<&cpu::Split>,
+        count: u8,
         options: &Options,
         mut rows: Vec<Row>,
         repeats_left: &mut usize,
-    ) -> Vec<RowResult> {
+    ) -> Result<Vec<RowResult>> {
         rows.retain(|row| self.only.as_ref().is_none_or(|only| row.name.contains(only)));
         if kinds.is_empty() || rows.is_empty() {
-            return Vec::new();
+            return Ok(Vec::new());
         }
-        let (count, title) = if split.is_some() { (1, "one server") } else { (3, "three servers") };
+        let title = if count == 1 { "one server" } else { "three servers" };
+        let directory = self.directory.join("throughput");
         let mut contenders = Vec::new();
         for kind in kinds {
             eprintln!("{title}: starting {}", kind.name());
             let name = format!("{count}-{}", kind.name().replace(' ', "-").to_lowercase());
-            let servers = Servers::start(kind, count, &self.directory.join(name), options);
+            let servers = Servers::start(kind, count, &directory.join(name), options);
             if let Err(error) = &servers {
                 eprintln!("{title}: failed to start {}: {error:#}", kind.name());
             }
@@ -118,14 +129,15 @@ impl Comparison {
         }
         for contender in contenders.iter().filter(|one| one.kind.is_java()) {
             eprintln!("{title}: warming up {}", contender.kind.name());
-            // A failure here will recur in the measured run, which reports it.
-            let warm_up = || contender.run(&plan::warm_up(), self.java_warm_up);
-            let _ = contender
-                .servers
-                .as_ref()
-                .map(|servers| cpu::with_compilers_here(&servers.target().processes, warm_up));
+            contender.warm_up(&plan::warm_up(), self.java_warm_up);
         }
-        rows.iter().map(|row| self.row(title, row, &contenders, repeats_left)).collect()
+        let results =
+            Vec::from_iter(rows.iter().map(|row| self.row(title, row, &contenders, repeats_left)));
+        drop(contenders);
+        if results.iter().flat_map(|row| &row.cells).all(|cell| cell.failure.is_none()) {
+            delete_directory(&directory)?;
+        }
+        Ok(results)
     }
 
     /// Runs all rounds of one row, alternating between the contenders. The first round is the trial
@@ -143,7 +155,10 @@ impl Comparison {
             cells: contenders.iter().map(Contender::cell).collect(),
             bare_syncs: Vec::new(),
         };
-        let (rounds, mut java) = (self.rounds, None::<String>);
+        contenders.iter().for_each(|contender| contender.prepare(row, self.measured));
+        let is_tail_row = plan::TAIL_ROWS.contains(&row.name.as_str());
+        let rounds = if is_tail_row { plan::tail_rounds(self.rounds) } else { self.rounds };
+        let mut java = None::<String>;
         for round in 1..=rounds {
             for (contender, cell) in contenders.iter().zip(&mut result.cells) {
                 let has_lost = java.as_ref().is_some_and(|best| *best != cell.contender);
@@ -198,7 +213,7 @@ impl Comparison {
 struct Contender<'a> {
     kind: &'a Kind,
     servers: Result<Servers, String>,
-    /// All rows use the same keys. Resetting them would take Apache ZooKeeper longer than a run.
+    /// Most rows use the same keys. Resetting them would take Apache ZooKeeper longer than a run.
     has_keys: std::cell::Cell<bool>,
 }
 
@@ -208,6 +223,25 @@ impl Contender<'_> {
             contender: self.kind.name().to_owned(),
             runs: Vec::new(),
             failure: self.servers.as_ref().err().cloned(),
+        }
+    }
+
+    /// Makes the next run create the keys of `row` if it has its own. A JVM then compiles the code
+    /// for the row's requests, if the first warm-up did not send such requests.
+    fn prepare(&self, row: &Row, warm_up: Duration) {
+        if !row.has_usual_keys() {
+            self.has_keys.set(false);
+        }
+        if self.kind.is_java() && plan::applications().iter().any(|other| other.name == row.name) {
+            self.warm_up(row, warm_up);
+        }
+    }
+
+    fn warm_up(&self, row: &Row, duration: Duration) {
+        if let Ok(servers) = &self.servers {
+            // A failure here will recur in the measured run, which reports it.
+            let _ =
+                cpu::with_compilers_here(&servers.target().processes, || self.run(row, duration));
         }
     }
 

@@ -1,5 +1,5 @@
-//! Reads the CPU time of the servers, the load generator and the whole machine, and sets CPU
-//! affinity.
+//! Reads the CPU time of the servers, the load generator and the whole machine, and the other
+//! counters of a process. It also sets CPU affinity.
 
 use std::fs;
 
@@ -163,6 +163,19 @@ pub fn spread_over(cpus: &[usize]) -> Result<()> {
     }
     sched_setaffinity(None, &set)
         .with_context(|| format!("failed to set the CPU affinity to {cpus:?}"))
+}
+
+/// Returns the bytes that a process has written to the disk, in whole pages.
+pub(crate) fn written_bytes(id: u32) -> Result<u64> {
+    process_figure(id, "io", "write_bytes:")
+}
+
+/// Returns the number after `name` in the process's `file` below `/proc`.
+pub(crate) fn process_figure(id: u32, file: &str, name: &str) -> Result<u64> {
+    let text = read(&format!("/proc/{id}/{file}"))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(name));
+    let figure = line.and_then(|line| line.split_whitespace().next());
+    Ok(figure.context("the process has exited")?.parse()?)
 }
 
 fn read(path: &str) -> Result<String> {

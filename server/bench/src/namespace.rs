@@ -24,6 +24,12 @@ pub fn key_path(shape: PathShape, key: u32) -> String {
     }
 }
 
+/// Returns the children of the key at `path` that a multi deletes and creates.
+#[must_use]
+pub fn multi_children(path: &str) -> [String; 4] {
+    ["checksums", "columns", "metadata", "version"].map(|name| format!("{path}/{name}"))
+}
+
 /// Returns the ancestors of all keys, each before its children. [`ROOT`] and [`CREATED`] come
 /// first.
 #[must_use]

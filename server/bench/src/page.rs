@@ -2,9 +2,10 @@
 //! section.
 
 mod chart;
-mod units;
+pub(crate) mod units;
 
 pub(crate) mod cells;
+pub(crate) mod losses;
 mod plots;
 mod throughput;
 
@@ -53,6 +54,7 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         sections::throughput(results, &throughput_plots.concat()),
         sections::limit(results),
         sections::failover(results, &image("failover", plots::failover(results))?),
+        sections::reconnect(results),
         sections::memory(results, &image("memory", plots::memory(results))?),
         sections::restart(results),
         sections::join(results),
@@ -69,15 +71,14 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
 fn introduction(results: &Results, directory: &str) -> String {
     format!(
         "# Benchmarks\n\n\
-         This page compares zab-server (*zab* in the tables) with Apache ZooKeeper {} \
-         (*Java*). zab-server is no better in the [p99.9 of writes](#one-server), in the \
-         [p99 of a lock](#java-client), in the [bytes that it writes](#large-tree) to the disk, \
-         in the time of [one backup](#backup-and-restore), \
-         or when the [leader freezes](#failover).\n\n\
+         This page compares zab-server {} (*zab* in the tables) with Apache ZooKeeper {} \
+         (*Java*).\n{}\n\
          `make bench` generates the page and its [raw results]({directory}/results.json), which \
-         name the build of each part. `make bench-backup` measures backups. `make profile` counts the instructions of a \
-         request.\n",
+         name the build of each part. `make bench-backup` adds the last section, which has its \
+         own list. `make profile` counts the instructions of a request.\n",
+        cells::zab_release(results),
         results.machine.zookeeper,
+        losses::of(results).text("Apart from backups"),
     )
 }
 
@@ -97,12 +98,13 @@ fn method(results: &Results) -> String {
          - **Machine:** {}. All processes run on it and connect over loopback. Absolute figures \
          depend on the machine more than the ratios do.\n\
          - **JVM:** {}, with G1. Its heap is 1 GiB for one server, 512 MiB each for three, 2 GiB \
-         for a join, 3 GiB for a restart, and 64 MiB to 3 GiB for the memory figures.\n\
+         for a join, 3 GiB for a restart and for the requests of applications, and 64 MiB to 3 GiB for the memory figures.\n\
          - **Settings:** both servers have `tickTime=2000`, `initLimit=10`, `syncLimit=5` and no \
          connection limit. Both sync every write to the same disk before they acknowledge it.\n\
-         - **Tuned:** Apache ZooKeeper has `{}` where a table says *tuned*, and with the Java \
-         client workloads. The commit processor exists only in an ensemble.\n\
-         - **Data:** znodes have one parent, paths of 16 bytes and values of 100 bytes.\n\
+         - **Tuned:** Apache ZooKeeper has `{}` where a table says *tuned*, with the Java \
+         client workloads, and for reconnecting. The commit processor exists only in an ensemble.\n\
+         - **Data:** znodes have one parent, paths of 16 bytes and values of 100 bytes, unless \
+         a section says otherwise.\n\
          - **Figures:** each is the median of repeated runs, three by default, with the range in \
          parentheses. A dash means not measured. A kB is 1,000 bytes.\n",
         machine.hardware(),
@@ -122,7 +124,10 @@ mod tests {
         let trials = |disconnects, pauses: &[f64]| {
             let noticed = |pause_ms| Noticed { pause_ms, sessions: 8, disconnects, failures: 0 };
             let clients = |pause_ms| Library::ALL.map(|it| (it, noticed(pause_ms))).into();
-            pauses.iter().map(|&ms| Trial { elections: 1, clients: clients(ms) }).collect()
+            pauses
+                .iter()
+                .map(|&ms| Trial { elections: 1, clients: clients(ms), ..Trial::default() })
+                .collect()
         };
         let mut results = Results::default();
         let hung = results.failover.entry(Fault::Hung).or_default();
@@ -147,6 +152,19 @@ mod tests {
         }
         assert!(!markdown.contains("## Memory") && !markdown.contains("## etcd"), "{markdown}");
         assert_eq!(Vec::from_iter(plots.keys()), ["plots/failover.svg"]);
+    }
+
+    #[test]
+    fn opening_names_what_apache_zookeeper_wins_with_its_better_settings() {
+        let mut results = results();
+        let loss = "- [Leader hung](#failover): pause of Java clients\n";
+        assert!(!render(&results, "plots").unwrap().markdown.contains(loss));
+        let hung = results.failover.get_mut(&Fault::Hung).unwrap();
+        let mut tuned = hung["Java"].clone();
+        tuned[0].clients.get_mut(&Library::Java).unwrap().pause_ms = 400.0;
+        hung.insert("Java tuned".to_owned(), tuned);
+        let markdown = render(&results, "plots").unwrap().markdown;
+        assert!(markdown.contains(loss) && !markdown.contains("pause of kazoo"), "{markdown}");
     }
 
     #[test]

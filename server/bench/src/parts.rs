@@ -14,6 +14,7 @@ pub mod limit;
 pub mod memory;
 pub mod proxy;
 pub mod real_clients;
+pub mod reconnect;
 pub mod restart;
 
 pub mod failover;

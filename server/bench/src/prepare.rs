@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use testkit::raw_client::{RawClient, Response, error_name};
 
 use crate::ledger::{KeyWrite, Ledger};
-use crate::namespace::{ROOT, created_path, directories, key_path};
+use crate::namespace::{ROOT, created_path, directories, key_path, multi_children};
 use crate::requests::{Requests, create, read};
-use crate::workload::{PathShape, Workload};
+use crate::workload::{Operation, PathShape, Workload};
 
 /// The session timeout for these steps, in ms.
 const TIMEOUT_MS: i32 = 30_000;
@@ -48,7 +48,8 @@ impl Verification {
     }
 }
 
-/// Creates or resets all keys, with a value of the workload's size.
+/// Creates or resets all keys, with a value of the workload's size. For a multi, it also creates
+/// their children.
 pub fn create_keys(address: SocketAddr, workload: &Workload, requests: &Requests) -> Result<()> {
     let mut client = RawClient::connect(address, TIMEOUT_MS)?;
     for path in directories(workload.paths, workload.keys) {
@@ -76,6 +77,13 @@ pub fn create_keys(address: SocketAddr, workload: &Workload, requests: &Requests
         response.expect_ok(|| format!("set {}", path(old[index])))?;
         Ok(())
     })?;
+    if workload.mix.has(&[Operation::Multi]) {
+        let children = (0..workload.keys).flat_map(|key| multi_children(&path(key)));
+        let creates = children.map(|child| create(&child, Some(&value)).to_bytes());
+        client.call_all(OpCode::Create, creates, |_, response| {
+            tolerate(ErrorCode::NodeExists, response, "create", "the child of a key").map(drop)
+        })?;
+    }
     client.close()
 }
 

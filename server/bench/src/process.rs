@@ -104,6 +104,10 @@ pub struct Options {
     pub transport: Transport,
     /// A command that wraps each server, such as `taskset -c 0`.
     pub prefix: Vec<String>,
+    /// The heap of each JVM, if it is not 1 GiB for one server and 512 MiB for each of three.
+    pub heap_mib: Option<u32>,
+    /// Additional lines for `zoo.cfg`.
+    pub lines: String,
     /// Whether the servers get [`SHORT_TIMERS`].
     pub has_short_timers: bool,
 }
@@ -120,10 +124,12 @@ impl Servers {
     /// them serve.
     pub fn start(kind: &Kind, count: u8, directory: &Path, options: &Options) -> Result<Self> {
         delete_directory(directory)?;
-        let program = kind.program(if count == 1 { (1024, 1024) } else { (512, 512) });
+        let heap_mib = options.heap_mib.unwrap_or(if count == 1 { 1024 } else { 512 });
+        let program = kind.program((heap_mib, heap_mib));
         let routing = if count == 1 { PeerRouting::Standalone } else { PeerRouting::Direct };
         let kinds = vec![if kind.is_java() { Java } else { Zab }; count.into()];
-        let mut ensemble = Ensemble::in_directory(directory, &kinds, CONFIGURATION, routing)?;
+        let zoo_cfg = format!("{CONFIGURATION}{}", options.lines);
+        let mut ensemble = Ensemble::in_directory(directory, &kinds, &zoo_cfg, routing)?;
         ensemble.prefix.clone_from(&options.prefix);
         if options.has_short_timers {
             let ids = Vec::from_iter(ensemble.ids());
@@ -131,7 +137,10 @@ impl Servers {
         }
         let mut secure = None;
         if options.transport == Transport::Tls {
-            let (lines, config) = secure::issue_certificates(directory)?;
+            let (mut lines, config) = secure::issue_certificates(directory)?;
+            if kind.is_tuned() {
+                lines += &secure::boringssl_lines()?;
+            }
             let servers = Vec::from_iter(ensemble.ids().map(|id| {
                 let port = free_port();
                 ensemble.add_lines(id, &format!("{lines}secureClientPort={port}\n"));

@@ -45,6 +45,9 @@ pub struct Outcome {
     pub server_us_per_operation: f64,
     /// The CPU time of the load generator per operation, in µs.
     pub generator_us_per_operation: f64,
+    /// The bytes that the servers wrote to the disk per operation.
+    #[serde(default)]
+    pub disk_bytes_per_operation: f64,
     /// The result of reading back writes, unless that was disabled.
     pub verification: Option<Verification>,
 }
@@ -127,6 +130,12 @@ impl Outcome {
             ));
         }
         (!causes.is_empty()).then(|| causes.join(", "))
+    }
+
+    /// Whether the load had sets or multis.
+    #[must_use]
+    pub fn writes(&self) -> bool {
+        self.kinds.iter().any(|kind| matches!(kind.operation, Operation::Set | Operation::Multi))
     }
 
     /// Returns the share of one CPU that the load generator used. Near 1, the generator was the

@@ -3,13 +3,14 @@
 
 use bytes::BytesMut;
 use jute::codec::Encode;
+use jute::multi::{MultiOp, MultiRequest};
 use jute::request::{
-    CreateRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest, RequestHeader,
-    SetDataRequest, xid,
+    CheckVersionRequest, CreateRequest, DeleteRequest, GivenAcl, PathRequest, ReadRequest,
+    RequestHeader, SetDataRequest, xid,
 };
 use jute::{OpCode, frame};
 
-use crate::namespace::{self, created_path, key_path};
+use crate::namespace::{created_path, key_path, multi_children};
 use crate::workload::{Operation, Workload};
 
 /// The offset of the xid in a frame, after the frame length.
@@ -32,12 +33,14 @@ pub struct Request {
     pub operation: Operation,
     /// The number of the key, or of the created znode for create and delete. `Children` ignores it.
     pub target: u32,
-    /// The prefix of the value, for set and create.
+    /// The prefix of the value, for set, create and multi.
     pub stamp: u64,
 }
 
 struct Template {
     frame: Vec<u8>,
+    /// The offsets of the key's path.
+    key_at: Vec<usize>,
     /// The offset of the value, if it holds a stamp.
     stamp_at: Option<usize>,
 }
@@ -78,17 +81,14 @@ impl Requests {
         out.extend_from_slice(&template.frame);
         let frame = &mut out[start..];
         frame[XID_AT..XID_AT + 4].copy_from_slice(&xid.to_be_bytes());
-        match request.operation {
-            Operation::Get | Operation::Exists | Operation::Set | Operation::Sync => {
-                let from = request.target as usize * self.key_path_bytes;
-                frame[PATH_AT..PATH_AT + self.key_path_bytes]
-                    .copy_from_slice(&self.key_paths[from..from + self.key_path_bytes]);
-            }
-            Operation::Create | Operation::Delete => {
-                let end = PATH_AT + self.created_path_bytes;
-                write_digits(&mut frame[end - NUMBER_DIGITS..end], request.target);
-            }
-            Operation::Children => {}
+        for &at in &template.key_at {
+            let from = request.target as usize * self.key_path_bytes;
+            frame[at..at + self.key_path_bytes]
+                .copy_from_slice(&self.key_paths[from..from + self.key_path_bytes]);
+        }
+        if matches!(request.operation, Operation::Create | Operation::Delete) {
+            let end = PATH_AT + self.created_path_bytes;
+            write_digits(&mut frame[end - NUMBER_DIGITS..end], request.target);
         }
         if let Some(at) = template.stamp_at {
             frame[at..at + STAMP_BYTES].copy_from_slice(&request.stamp.to_be_bytes());
@@ -114,7 +114,11 @@ impl Template {
             RequestHeader { xid: 0, op: operation.op_code().code() }.encode(out);
             match operation {
                 Operation::Get | Operation::Exists => read(key).encode(out),
-                Operation::Children => read(namespace::CREATED).encode(out),
+                Operation::Children => {
+                    let (parent, _) = key.rsplit_once('/').expect("a key has a parent");
+                    read(parent).encode(out);
+                }
+                Operation::Multi => multi(key, &multi_children(key), value).encode(out),
                 Operation::Sync => PathRequest { path: key.into() }.encode(out),
                 Operation::Set => {
                     SetDataRequest { path: key.into(), data, version: -1 }.encode(out)
@@ -125,14 +129,33 @@ impl Template {
                 }
             }
         });
-        let value_at = |path: &str| PATH_AT + path.len() + 4;
+        let starts = out.windows(key.len()).enumerate();
+        let key_starts = starts.filter(|(_, bytes)| *bytes == key.as_bytes());
+        let key_at = Vec::from_iter(key_starts.map(|(at, _)| at));
         let stamp_at = match operation {
-            Operation::Set => Some(value_at(key)),
-            Operation::Create => Some(value_at(created)),
+            Operation::Set | Operation::Multi => Some(key_at[0] + key.len() + 4),
+            Operation::Create => Some(PATH_AT + created.len() + 4),
             _ => None,
         };
-        Self { frame: out.to_vec(), stamp_at: stamp_at.filter(|_| value.len() >= STAMP_BYTES) }
+        let stamp_at = stamp_at.filter(|_| value.len() >= STAMP_BYTES);
+        Self { frame: out.to_vec(), key_at, stamp_at }
     }
+}
+
+/// Returns the request of [`Operation::Multi`]. The set comes first, so that its result is at a
+/// fixed offset in the reply.
+fn multi<'a>(key: &'a str, children: &'a [String], value: &'a [u8]) -> MultiRequest<'a> {
+    let mut ops = vec![
+        MultiOp::SetData(SetDataRequest { path: key.into(), data: Some(value), version: -1 }),
+        MultiOp::Check(CheckVersionRequest { path: key.into(), version: -1 }),
+    ];
+    for child in children {
+        ops.push(MultiOp::Delete(DeleteRequest { path: child.into(), version: -1 }));
+    }
+    for child in children {
+        ops.push(MultiOp::Create(create(child, Some(value))));
+    }
+    MultiRequest { ops }
 }
 
 /// Returns a request that creates a persistent znode with an open ACL.
@@ -229,8 +252,8 @@ mod tests {
             let value = requests.stamped_value(0x0102_0304_0506_0708);
             assert_eq!(value, b"\x01\x02\x03\x04\x05\x06\x07\x08ijklmnopqrst");
             let body = sent(&requests, Operation::Set, 42, 0x0102_0304_0506_0708);
-            let set = SetDataRequest::decode_all(&body).unwrap();
-            assert_eq!((set.path, set.data), (Text::from(&key), Some(&value[..])));
+            let set = SetDataRequest { path: Text::from(&key), data: Some(&value), version: -1 };
+            assert_eq!(SetDataRequest::decode_all(&body).unwrap(), set);
 
             let body = sent(&requests, Operation::Create, 1_234_567, 0x0102_0304_0506_0708);
             let expected = create(&created, Some(&value));
@@ -240,7 +263,17 @@ mod tests {
             assert_eq!(DeleteRequest::decode_all(&body).unwrap().path, Text::from(&created));
 
             let body = sent(&requests, Operation::Children, 0, 0);
-            assert_eq!(ReadRequest::decode_all(&body).unwrap(), read("/bench/created"));
+            assert_eq!(
+                ReadRequest::decode_all(&body).unwrap(),
+                read(key.rsplit_once('/').unwrap().0)
+            );
+
+            let body = sent(&requests, Operation::Multi, 42, 0x0102_0304_0506_0708);
+            let children = multi_children(&key);
+            let mut expected = multi(&key, &children, &requests.value);
+            expected.ops[0] = MultiOp::SetData(set);
+            assert_eq!(expected.ops.len(), 10);
+            assert_eq!(MultiRequest::decode_all(&body).unwrap(), expected);
         }
     }
 

@@ -16,6 +16,7 @@ use crate::parts::join::Join;
 use crate::parts::large_tree::LargeTree;
 use crate::parts::limit::Limit;
 use crate::parts::memory::{Growth, Item};
+use crate::parts::reconnect::Reconnect;
 use crate::parts::restart::Restarts;
 use crate::parts::{find, proxy};
 
@@ -31,6 +32,8 @@ pub enum Part {
     Limit,
     /// Workloads through Apache ZooKeeper's Java client and Curator.
     JavaClient,
+    /// Thousands of TLS clients reconnect within a second.
+    Reconnect,
     /// An empty follower joins an ensemble under load.
     Join,
     /// The restart from a snapshot and from the log.
@@ -52,11 +55,12 @@ pub enum Part {
 }
 
 impl Part {
-    /// The parts that run by default. The page shows only these.
+    /// The parts that run by default. `docs/reference/measurements.md` has the figures of `Find`.
     pub const DEFAULT: [Self; 12] = [
         Self::Throughput,
         Self::Limit,
         Self::JavaClient,
+        Self::Reconnect,
         Self::Restart,
         Self::Join,
         Self::LargeTree,
@@ -65,7 +69,6 @@ impl Part {
         Self::FanOut,
         Self::Etcd,
         Self::Proxy,
-        Self::Find,
     ];
 }
 
@@ -107,6 +110,7 @@ pub struct Results {
     pub throughput: Throughput,
     pub failover: BTreeMap<Fault, ByServer<Vec<Trial>>>,
     pub memory: BTreeMap<Item, ByServer<Growth>>,
+    pub reconnect: ByServer<Vec<Reconnect>>,
     pub restart: ByServer<Restarts>,
     pub fan_out: ByServer<FanOut>,
     pub limit: Option<Limit>,

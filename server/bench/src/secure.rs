@@ -1,11 +1,13 @@
 //! TLS for the load: the certificates of a comparison, and the encryption of one session.
 
+use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
+use e2e::local::java;
 use e2e::local::server::write_file;
 use testkit::pki::Authority;
 use tls::rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -41,6 +43,21 @@ pub fn issue_certificates(directory: &Path) -> Result<(String, Arc<ClientConfig>
     Ok((lines, context.client_config()))
 }
 
+/// Returns the `zoo.cfg` lines with which Apache ZooKeeper uses BoringSSL, which is faster than the
+/// JDK's TLS. Downloads the library on first use.
+pub(crate) fn boringssl_lines() -> Result<String> {
+    let pom = fs::read_to_string(e2e::repository().join("e2e/java/boringssl-pom.xml"))?;
+    let mut jars = Vec::new();
+    for file in fs::read_dir(java::jars_of("boringssl", &pom)?)? {
+        let path = file?.path();
+        if path.extension().is_some_and(|extension| extension == "jar") {
+            jars.push(path.display().to_string());
+        }
+    }
+    // The launcher sets the ordinary class path.
+    Ok(format!("ssl.sslProvider=OPENSSL\nSERVER_JVMFLAGS=-Xbootclasspath/a:{}\n", jars.join(":")))
+}
+
 /// Adds TLS to a blocking socket. The handshake runs with the first write.
 pub(crate) fn wrap(
     socket: TcpStream,
@@ -65,26 +82,26 @@ pub(crate) fn encrypt(
     Ok(())
 }
 
-/// Reads from `socket` once, and puts the plaintext at `buffer[start..]`. Returns its size, or 0 at
-/// the end of the stream. Fails with `WouldBlock` if no record is complete.
+/// Reads from `socket` once, and puts the plaintext at the start of `buffer`. Returns its size,
+/// or 0 at the end of the stream. Fails with `WouldBlock` if no record is complete.
 ///
 /// The end of `buffer` takes the ciphertext, because rustls reads only 4 KiB per system call.
 pub(crate) fn read(
     tls: &mut ClientConnection,
     mut socket: &TcpStream,
     buffer: &mut Vec<u8>,
-    start: usize,
 ) -> io::Result<usize> {
     // The plaintext can include a record that an earlier read started.
-    let plaintext_end = start + 2 * READ_BYTES;
+    let plaintext_end = 2 * READ_BYTES;
     buffer.resize(buffer.len().max(plaintext_end + READ_BYTES), 0);
     let (plaintext, ciphertext) = buffer.split_at_mut(plaintext_end);
     let size = socket.read(&mut ciphertext[..READ_BYTES])?;
-    let (mut records, mut end) = (&ciphertext[..size], start);
+    let mut records = &ciphertext[..size];
+    let mut end = 0;
     while !records.is_empty() && tls.read_tls(&mut records)? > 0 {
         let ready = tls.process_new_packets().map_err(io::Error::other)?.plaintext_bytes_to_read();
         tls.reader().read_exact(&mut plaintext[end..end + ready])?;
         end += ready;
     }
-    if size > 0 && end == start { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(end - start) }
+    if size > 0 && end == 0 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(end) }
 }

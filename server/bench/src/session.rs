@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use jute::frame;
+use jute::multi::MultiHeader;
 use jute::request::xid;
+use jute::{Decode as _, OpCode, Reader, frame};
 use testkit::raw_client::{REPLY_LIMIT, RawClient, SOCKET_TIMEOUT, open_socket};
 use tls::rustls::{ClientConfig, ClientConnection};
 
@@ -74,6 +75,15 @@ impl<'a> Reply<'a> {
         let mzxid = self.body.get(8..16).and_then(|field| field.try_into().ok());
         let mzxid = mzxid.context("the setData reply has no Stat")?;
         Ok(i64::from_be_bytes(mzxid))
+    }
+
+    /// Returns the reply to the set with which a multi starts. In a failed multi, every result is
+    /// an error, and the reply's header may show none.
+    pub(crate) fn first_of_multi(self) -> Result<Self> {
+        let mut reader = Reader::new(self.body);
+        let first = MultiHeader::decode(&mut reader)?;
+        ensure!(first.op == OpCode::SetData.code(), "the server refused a multi");
+        Ok(Self { body: &self.body[reader.offset()..], ..self })
     }
 }
 
@@ -233,21 +243,16 @@ impl Session {
     }
 
     /// Reads from the socket once. Calls `on_reply` with the time of the read for each reply to a
-    /// request. `buffer` is scratch space that grows to fit the largest reply.
+    /// request. `buffer` is scratch space.
     pub(crate) fn receive(
         &mut self,
         buffer: &mut Vec<u8>,
         clock: Clock,
         mut on_reply: impl FnMut(u64, Sent, Reply<'_>) -> Result<()>,
     ) -> Result<()> {
-        let carried = self.partial.len();
-        if buffer.len() < 2 * carried {
-            buffer.resize(2 * carried, 0);
-        }
-        buffer[..carried].copy_from_slice(&self.partial);
         let read = match &mut self.tls {
-            Some(tls) => secure::read(tls, &self.socket, buffer, carried),
-            None => self.socket.read(&mut buffer[carried..]),
+            Some(tls) => secure::read(tls, &self.socket, buffer),
+            None => self.socket.read(buffer),
         };
         let size = match read {
             Ok(0) => {
@@ -262,7 +267,12 @@ impl Session {
             }
         };
         let now_ns = clock.now_ns();
-        let mut rest = &buffer[..carried + size];
+        // A large reply takes many reads, so its start must not be copied for each of them.
+        let is_continued = !self.partial.is_empty();
+        if is_continued {
+            self.partial.extend_from_slice(&buffer[..size]);
+        }
+        let mut rest = if is_continued { &self.partial[..] } else { &buffer[..size] };
         while let Some(body) = frame::peek(rest, REPLY_LIMIT)? {
             rest = &rest[4 + body.len()..];
             let reply = Reply::parse(body)?;
@@ -270,8 +280,13 @@ impl Session {
                 on_reply(now_ns, sent, reply)?;
             }
         }
-        self.partial.clear();
-        self.partial.extend_from_slice(rest);
+        if is_continued {
+            let consumed = self.partial.len() - rest.len();
+            self.partial.drain(..consumed);
+        } else {
+            let left = rest.len();
+            self.partial.extend_from_slice(&buffer[size - left..size]);
+        }
         Ok(())
     }
 
@@ -340,6 +355,15 @@ mod tests {
         for xid in [i32::MAX - 1, i32::MAX, 1, 2] {
             assert!(in_flight.complete(xid).unwrap().is_some(), "{xid}");
         }
+    }
+
+    #[test]
+    fn multi_yields_the_zxid_of_its_set_unless_it_failed() {
+        let body = |op: i32| [&op.to_be_bytes()[..], &[0; 5 + 8], &77_i64.to_be_bytes()].concat();
+        let zxid = |body| Reply { xid: 1, err: 0, body }.first_of_multi()?.modified_zxid();
+        let [succeeded, failed] = [OpCode::SetData.code(), -1].map(body);
+        assert_eq!(zxid(&succeeded).unwrap(), 77);
+        assert_eq!(zxid(&failed).unwrap_err().to_string(), "the server refused a multi");
     }
 
     #[test]

@@ -10,11 +10,12 @@ use crate::process::{Kind, Options, Servers};
 use crate::workload::{Pace, PathShape, Workload};
 
 /// The mix, session count, pace and path shape of each load.
-const LOADS: [(&str, usize, Pace, PathShape); 5] = [
+const LOADS: [(&str, usize, Pace, PathShape); 6] = [
     ("get", 16, Pace::Outstanding(16), PathShape::Short),
     ("set", 16, Pace::Outstanding(16), PathShape::Short),
     ("50/50", 16, Pace::Outstanding(4), PathShape::Deep),
     ("get=4,exists=4,set=4,create=4,delete=4,sync=1", 8, Pace::Outstanding(4), PathShape::Deep),
+    ("multi=4,children=1", 8, Pace::Outstanding(2), PathShape::Deep),
     ("90/10", 8, Pace::PerSecond(1_000), PathShape::Short),
 ];
 

@@ -14,7 +14,7 @@ use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
 use crate::parts::tool::Unavailable;
 use crate::parts::{
-    etcd, fan_out, find, java_client, join, large_tree, limit, proxy, restart,
+    etcd, fan_out, find, java_client, join, large_tree, limit, proxy, reconnect, restart,
 };
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
@@ -23,7 +23,7 @@ use crate::results::{ByServer, Missing, Part, PartRun, Results};
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Sizes")]
 pub struct Sizes {
-    /// Number of trials of each fault, restart, join and memory figure.
+    /// Number of trials of each fault, reconnect, restart, join and memory figure.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     trials: u8,
     /// Comma-separated faults of the failover part.
@@ -50,6 +50,9 @@ pub struct Sizes {
     /// Number of sessions that watch one znode.
     #[arg(long, default_value_t = 4_000)]
     watchers: u32,
+    /// Comma-separated numbers of TLS clients that reconnect within a second.
+    #[arg(long, value_delimiter = ',', default_value = "2000,8000", value_parser = clap::value_parser!(u32).range(1..))]
+    reconnecting: Vec<u32>,
     /// Number of znodes of the large tree. The small tree has a tenth of them.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     large_znodes: u32,
@@ -99,8 +102,9 @@ impl Suite {
 
     fn measure(&self, part: Part, results: &mut Results) {
         let (sizes, rounds, missing) = (&self.sizes, self.comparison.rounds, &mut results.missing);
+        let Comparison { measured, java_warm_up, .. } = self.comparison;
         // These clients continue the warm-up.
-        let (measured, warm_up) = (self.comparison.measured, self.comparison.java_warm_up / 2);
+        let warm_up = java_warm_up / 2;
         let long = Duration::from_secs(sizes.long_seconds);
         let zab = Kind::Zab(self.server.clone());
         match part {
@@ -109,7 +113,14 @@ impl Suite {
             Part::Restart | Part::Join | Part::Find if sizes.znodes == 0 => {}
             Part::Join => {
                 self.each("Join", &self.kinds, &mut results.join, missing, |kind, path| {
-                    join::measure(kind, path, sizes.znodes, measured, self.sizes.trials.into())
+                    join::measure(
+                        kind,
+                        path,
+                        sizes.znodes,
+                        measured,
+                        java_warm_up,
+                        sizes.trials.into(),
+                    )
                 });
             }
             Part::Restart => {
@@ -119,6 +130,7 @@ impl Suite {
                     restart::measure(kind, writer, path, sizes.znodes, self.sizes.trials.into())
                 });
             }
+            Part::Reconnect => self.reconnect(results),
             Part::FanOut => {
                 self.each("Fan-out", &self.kinds, &mut results.fan_out, missing, |kind, path| {
                     fan_out::measure(kind, path, sizes.watchers)
@@ -129,7 +141,8 @@ impl Suite {
                 measured.into_iter().for_each(|rows| results.throughput.merge(rows));
             }
             Part::Limit => {
-                let measure = |path: &Path| limit::measure(&zab, path, rounds, measured);
+                // No JVM takes part, and only rates count, so shorter runs are enough.
+                let measure = |path: &Path| limit::measure(&zab, path, rounds, measured / 2);
                 results.limit = record("Limit", self.in_directory("Limit", measure), missing);
             }
             Part::Etcd => {
@@ -138,7 +151,7 @@ impl Suite {
             }
             Part::JavaClient => {
                 let runs = self.in_directory("Java client", |path| {
-                    java_client::measure(&self.tuned_kinds, path, rounds, measured, warm_up)
+                    java_client::measure(&self.tuned_kinds, path, rounds, measured, java_warm_up)
                 });
                 results.java_client = record("Java client", runs, missing).unwrap_or_default();
             }
@@ -169,6 +182,16 @@ impl Suite {
             Ok(trees)
         });
         record(name, created, missing);
+    }
+
+    fn reconnect(&self, results: &mut Results) {
+        let Sizes { reconnecting, trials, .. } = &self.sizes;
+        let measure = |kind: &Kind, path: &Path| {
+            let warm_up = self.comparison.java_warm_up;
+            reconnect::measure(kind, path, reconnecting, (*trials).into(), warm_up)
+        };
+        let into = &mut results.reconnect;
+        self.each("Reconnect", &self.tuned_kinds, into, &mut results.missing, measure);
     }
 
     fn proxy(&self, zab: &Kind, results: &mut Results) {
@@ -215,7 +238,9 @@ impl Suite {
             let _guard = (item == Item::Session).then(|| descriptors.lock());
             let measure = |path: &Path| memory::measure(kind, path, item, count, wait);
             let trial = |_| self.in_directory(&label(item.name(), kind), measure);
-            (0..sizes.trials).map(trial).collect::<Result<_>>().map(memory::medians)
+            // Unlike resident memory, the live heap of a JVM does not depend on an allocator.
+            let trials = if kind.is_java() { 1 } else { sizes.trials };
+            (0..trials).map(trial).collect::<Result<_>>().map(memory::medians)
         };
         thread::scope(|scope| {
             let mut running = Vec::new();

@@ -16,7 +16,7 @@ pub enum Operation {
     Get,
     /// `exists` on a key.
     Exists,
-    /// `getChildren2` on the parent of the created znodes.
+    /// `getChildren2` on the parent of the first key.
     Children,
     /// `setData` on a key, without a version check.
     Set,
@@ -27,11 +27,14 @@ pub enum Operation {
     Delete,
     /// `sync` on a key.
     Sync,
+    /// A `multi` of ten operations on a key. It sets and checks the key, deletes its four children,
+    /// and creates them again.
+    Multi,
 }
 
 impl Operation {
     /// All operations, in declaration order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Get,
         Self::Exists,
         Self::Children,
@@ -39,6 +42,7 @@ impl Operation {
         Self::Create,
         Self::Delete,
         Self::Sync,
+        Self::Multi,
     ];
 
     /// Returns the name used in `--mix` and in reports.
@@ -52,6 +56,7 @@ impl Operation {
             Self::Create => "create",
             Self::Delete => "delete",
             Self::Sync => "sync",
+            Self::Multi => "multi",
         }
     }
 
@@ -66,6 +71,7 @@ impl Operation {
             Self::Create => OpCode::Create,
             Self::Delete => OpCode::Delete,
             Self::Sync => OpCode::Sync,
+            Self::Multi => OpCode::Multi,
         }
     }
 }
@@ -239,7 +245,7 @@ mod tests {
         assert_eq!(
             error("got=1"),
             "mix `got=1`: unknown operation `got`, expected one of get, exists, children, set, \
-             create, delete, sync"
+             create, delete, sync, multi"
         );
         assert_eq!(error("get=x"), "mix `get=x`: share `x` is not a number");
         assert_eq!(error("0/0"), "mix `get=0,set=0`: the shares add up to 0, expected 1 to 10000");

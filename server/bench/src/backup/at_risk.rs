@@ -7,13 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use e2e::local::process::Process;
 use e2e::local::server::TIMEOUT;
 use e2e::scratch::free_port;
 use jute::request::SetDataRequest;
 use jute::response::StatResponse;
 use jute::{Decode as _, OpCode};
 use serde_json::Value;
+use testkit::process::Process;
 use testkit::raw_client::RawClient;
 
 use super::bench::{BackupBench, SESSION_TIMEOUT_MS};

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
-use e2e::local::process;
+use anyhow::Result;
 use e2e::local::server::{ADMIN_SERVER, Program, Server, Setup};
 use e2e::scratch::free_port;
 use jute::{Encode as _, OpCode};
+use testkit::process;
 use testkit::raw_client::RawClient;
 
 use crate::namespace::{directories, key_path};
+use crate::parts::tool::output_of;
 use crate::requests::create;
 use crate::workload::PathShape;
 
@@ -110,13 +111,10 @@ pub(super) fn idle_command(program: &Path) -> Command {
 }
 
 /// Runs `command`. Returns its duration and its standard output.
-pub(super) fn timed(command: &mut Command) -> Result<(Duration, Vec<u8>)> {
+pub(super) fn timed(command: &mut Command) -> Result<(Duration, String)> {
     let start = Instant::now();
-    let arguments: Vec<_> = command.get_args().map(ToOwned::to_owned).collect();
-    let output = command.output().with_context(|| format!("failed to run {arguments:?}"))?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{arguments:?} failed with {}: {errors}", output.status);
-    Ok((start.elapsed(), output.stdout))
+    let output = output_of(command)?;
+    Ok((start.elapsed(), output))
 }
 
 /// Returns hexadecimal digits that look random.

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use super::bench::{BackupBench, VALUE_BYTES};
-use super::latency::LOAD;
-use super::results::{Results, ServerResults};
-use crate::page::cells::{median_time, spread};
+use super::latency::{COMPRESSOR, LOAD};
+use super::results::{Backup, Results, ServerResults};
+use crate::page::cells::time;
+use crate::page::losses::Losses;
+use crate::page::units::{ABSENT, bytes, count};
+use crate::statistics::median;
 
 const HEADING: &str = "\n## Backup and restore\n";
 
@@ -18,27 +21,38 @@ pub fn split(page: &str) -> (&str, &str) {
 /// Returns the section.
 #[must_use]
 pub fn section(results: &Results) -> String {
-    let Results { parameters, machine, zab, java, at_risk, restore } = results;
-    let both = |show: fn(&ServerResults) -> String| {
-        [show(zab), java.as_ref().map_or("–".to_owned(), show)].join(" | ")
-    };
-    let rows = [
-        format!("Writes at risk | {} | –", seconds(*at_risk)),
-        format!("p99 without a backup | {}", both(|it| with_range(&it.latency.p99_without_ms))),
-        format!("p99 during backups | {}", both(|it| with_range(&it.latency.p99_during_ms))),
-        format!("One backup | {}", both(|it| median_time(&it.latency.backups_ms))),
-        format!("`zab restore` | {} | –", seconds(*restore)),
-        format!("Start on the restored data | {}", both(|it| seconds(it.startup))),
-    ];
+    let Results { parameters, zab, java, at_risk, restore, .. } = results;
+    let mut rows = vec![format!("Writes at risk | {} | –", seconds(*at_risk))];
+    let mut losses = Losses::default();
+    let mut compare =
+        |name: &str, of: fn(&ServerResults) -> Vec<f64>, show: fn(&[f64]) -> String| {
+            let ours = of(zab);
+            let theirs = java.as_ref().map(of).unwrap_or_default();
+            if !ours.is_empty() {
+                let java_cell = if theirs.is_empty() { ABSENT.to_owned() } else { show(&theirs) };
+                rows.push(format!("{name} | {} | {java_cell}", show(&ours)));
+                losses.compare(name.to_owned(), &ours, &theirs);
+            }
+        };
+    compare("p99 without a backup", |it| it.latency.p99_without_ms.clone(), time);
+    compare("p99 during backups", |it| it.latency.p99_during_ms.clone(), time);
+    compare("One backup", |it| of_backups(it, |backup| backup.duration_ms), time);
+    let stored = |it: &ServerResults| of_backups(it, |backup| backup.stored_bytes as f64);
+    compare("Size of a backup", stored, |sizes| bytes(median(sizes)));
+    compare("Start on the restored data", |it| vec![it.startup.as_secs_f64() * 1e3], time);
+    rows.push(format!("`zab restore` | {} | –", seconds(*restore)));
     format!(
         "{HEADING}\n`make bench-backup` generates this section and its \
-         [raw results](benchmarks/backup.json). It ran zab-server {} on {}.\n\n\
-         | Figure | zab | Java |\n|---|---|---|\n| {} |\n\n{}",
-        machine.zab_server,
-        machine.hardware(),
+         [raw results](benchmarks/backup.json), which name the build and the machine.\n\n\
+         | Figure | zab | Java |\n|---|---|---|\n| {} |\n\n{}{}",
         rows.join(" |\n| "),
-        method(parameters)
+        method(parameters),
+        losses.text("In this table"),
     )
+}
+
+fn of_backups(server: &ServerResults, figure: fn(&Backup) -> f64) -> Vec<f64> {
+    server.latency.backups.iter().map(figure).collect()
 }
 
 fn method(bench: &BackupBench) -> String {
@@ -51,23 +65,22 @@ fn method(bench: &BackupBench) -> String {
          - **Writes at risk:** the longest time from the acknowledgement of a write until `zab \
          backup run` reported it as stored, in {} s at the default settings. The archiver is then \
          killed, and each restore must reach the last zxid that it reported.\n\
-         - **Latency:** {sessions} sessions offer {rate} requests per second, with {mix} reads and \
+         - **Latency:** {sessions} sessions offer {} requests per second, with {mix} reads and \
          writes. Each figure is the median of {} runs of {} s, with the lowest and the highest in \
          parentheses. One backup follows another during a run. If the two ranges overlap, their \
          difference is noise.\n\
-         - **Backups:** `zab backup create` compresses and stores a snapshot. For Java, `curl` \
-         downloads and discards the AdminServer's `snapshot`. The JVM has a heap of 3 GiB.\n\
+         - **Backups:** `zab backup create` compresses a snapshot with gzip, and stores it with a \
+         sync. For Java, `curl` downloads the AdminServer's `snapshot`, `{}` compresses it in a \
+         pipe, and `sync` follows. The JVM has a heap of 3 GiB.\n\
          - **Restore:** `zab restore --to latest` writes a data directory from a store that is in \
          the page cache. Both servers start from that directory.\n",
-        bench.znodes,
+        count(bench.znodes),
         bench.watched.as_secs_f64(),
+        count(rate),
         bench.rounds,
         bench.measured.as_secs_f64(),
+        COMPRESSOR.join(" "),
     )
-}
-
-fn with_range(times_ms: &[f64]) -> String {
-    median_time(times_ms) + &spread(times_ms)
 }
 
 fn seconds(duration: Duration) -> String {
@@ -80,7 +93,7 @@ mod tests {
 
     #[test]
     fn latency_shows_its_range() {
-        assert_eq!(with_range(&[30.0, 2.0, 5.0]), "5.00 ms (2.00 ms–30.0 ms)");
+        assert_eq!(time(&[30.0, 2.0, 5.0]), "5.00 ms (2.00 ms–30.0 ms)");
     }
 
     #[test]

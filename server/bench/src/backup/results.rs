@@ -30,12 +30,21 @@ pub(super) struct ServerResults {
     pub(super) startup: Duration,
 }
 
-/// The effect of a backup on clients. Each list has at least one value.
+/// The effect of a backup on clients. Each list of p99s has at least one value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Latency {
     pub(super) p99_without_ms: Vec<f64>,
     pub(super) p99_during_ms: Vec<f64>,
-    /// The duration of each backup under load.
-    pub(super) backups_ms: Vec<f64>,
+    /// The backups that were taken under load.
+    #[serde(default)]
+    pub(super) backups: Vec<Backup>,
+}
+
+/// One compressed and stored backup.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Backup {
+    pub(super) duration_ms: f64,
+    pub(super) stored_bytes: u64,
 }

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::local::process;
 use e2e::local::server::{Program, Server};
 use e2e::machine::Machine;
+use testkit::process;
 
 use super::bench::{BackupBench, timed};
 use super::results::{Results, ServerResults};
 use super::{at_risk, latency};
 use crate::cpu;
+use crate::parts::tool::output_of;
+use crate::process::delete_directory;
 use crate::statistics::median;
 
 /// The subdirectory of the server that starts on restored data.
@@ -30,8 +32,12 @@ impl BackupBench {
         if self.includes_java {
             // Download the jars first, so that a failure shows before the long run.
             e2e::local::java::jars()?;
+            let compressor = latency::COMPRESSOR[0];
+            output_of(process::command(compressor).arg("--version")).with_context(|| {
+                format!("install {compressor}, which is in Debian's package isal")
+            })?;
         }
-        remove(&self.directory)?;
+        delete_directory(&self.directory)?;
         fs::create_dir_all(&self.directory)?;
         let (machine, cpus) = (Machine::detect(&self.directory)?, cpu::allowed()?);
         let (&first, &last) = cpus.first().zip(cpus.last()).context("no CPU is available")?;
@@ -46,14 +52,14 @@ impl BackupBench {
         eprintln!("measuring the latency of zab-server");
         let latency = latency::of_zab(self, &server)?;
         drop(server);
-        remove(&self.directory.join("source"))?;
+        delete_directory(&self.directory.join("source"))?;
 
         eprintln!("restoring");
         let restores = (0..self.rounds).map(|_| Ok(self.restore(&store, archived)?.as_secs_f64()));
         let restore = Duration::from_secs_f64(median(&restores.collect::<Result<Vec<_>>>()?));
         let zab = ServerResults { latency, startup: self.start_restored(&program, first)?.1 };
         let java = self.includes_java.then(|| self.java(&store, archived, first)).transpose()?;
-        remove(&self.directory)?;
+        delete_directory(&self.directory)?;
         Ok(Results { parameters: self.clone(), machine, zab, java, at_risk, restore })
     }
 
@@ -68,11 +74,12 @@ impl BackupBench {
     /// Restores the newest state, which must include the transaction `archived`.
     fn restore(&self, store: &Path, archived: i64) -> Result<Duration> {
         let directory = self.directory.join(RESTORED);
-        remove(&directory)?;
+        delete_directory(&directory)?;
         let mut command = process::command(&self.cli);
         command.arg("restore").arg(store).args(["--to", "latest", "--json", "--data-dir"]);
         let (took, output) = timed(command.arg(directory.join("data")))?;
-        let restored = at_risk::zxid_field(&output, "zxid").context("zab restore gave no zxid")?;
+        let restored =
+            at_risk::zxid_field(output.as_bytes(), "zxid").context("zab restore gave no zxid")?;
         ensure!(restored >= archived, "restored {restored:#x}, but {archived:#x} was archived");
         Ok(took)
     }
@@ -85,12 +92,4 @@ impl BackupBench {
         ensure!(count > self.znodes, "restored {count} znodes, expected over {}", self.znodes);
         Ok((server, startup))
     }
-}
-
-fn remove(directory: &Path) -> Result<()> {
-    if !directory.exists() {
-        return Ok(());
-    }
-    fs::remove_dir_all(directory)
-        .with_context(|| format!("failed to delete {}", directory.display()))
 }

@@ -3,13 +3,20 @@
 use std::time::Duration;
 
 use crate::process::Transport;
-use crate::workload::{Mix, Pace, PathShape, Workload};
+use crate::workload::{Mix, Operation, Pace, PathShape, Workload};
 
-/// The size of all values, in bytes.
+/// The size of the values in bytes, unless a row names another.
 pub const VALUE_BYTES: usize = 100;
 
 /// The number of znodes that are read and written.
 pub const KEYS: u32 = 10_000;
+
+/// The number of znodes in the rows with large values. They fit in Apache ZooKeeper's cache of
+/// responses.
+pub const LARGE_KEYS: u32 = 64;
+
+/// A run of large writes takes this fraction of the usual time, because it writes gigabytes.
+pub const LARGE_WRITES_DIVISOR: u32 = 3;
 
 /// The duration of the unmeasured load before each run.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -22,39 +29,48 @@ pub struct Row {
     mix: Mix,
     sessions: usize,
     pace: Pace,
+    value_bytes: usize,
+    keys: u32,
+    paths: PathShape,
 }
 
 impl Row {
-    pub(crate) fn closed(
-        label: &str,
-        shares: &str,
-        sessions: usize,
-        outstanding: usize,
-    ) -> Self {
+    fn new(name: String, mix: Mix, sessions: usize, pace: Pace) -> Self {
+        let paths = PathShape::Short;
+        Self { name, mix, sessions, pace, value_bytes: VALUE_BYTES, keys: KEYS, paths }
+    }
+
+    pub(crate) fn closed(label: &str, shares: &str, sessions: usize, outstanding: usize) -> Self {
         let name = format!("{label} {sessions}×{outstanding}");
-        Self { name, mix: mix(shares), sessions, pace: Pace::Outstanding(outstanding) }
+        Self::new(name, mix(shares), sessions, Pace::Outstanding(outstanding))
     }
 
     fn open(name: &str, is_by_session: bool) -> Self {
         let mut mix = mix("1/1");
         mix.is_by_session = is_by_session;
-        let pace = Pace::PerSecond(OFFERED_RATE);
-        Self { name: name.to_owned(), mix, sessions: 16, pace }
+        Self::new(name.to_owned(), mix, 16, Pace::PerSecond(OFFERED_RATE))
     }
 
     /// Returns the workload of this row.
     #[must_use]
     pub fn workload(&self, measured: Duration) -> Workload {
+        let has_large_writes = self.value_bytes > VALUE_BYTES && self.mix.has(&[Operation::Set]);
         Workload {
             mix: self.mix.clone(),
             sessions: self.sessions,
             pace: self.pace,
-            value_bytes: VALUE_BYTES,
-            keys: KEYS,
-            paths: PathShape::Short,
+            value_bytes: self.value_bytes,
+            keys: self.keys,
+            paths: self.paths,
             warm_up: WARM_UP,
-            measured,
+            measured: if has_large_writes { measured / LARGE_WRITES_DIVISOR } else { measured },
         }
+    }
+
+    /// Whether the row reads and writes the znodes of the warm-up, which most rows do.
+    #[must_use]
+    pub fn has_usual_keys(&self) -> bool {
+        (self.value_bytes, self.keys, self.paths) == (VALUE_BYTES, KEYS, PathShape::Short)
     }
 
     /// Whether the row measures throughput. A row with a fixed request rate measures only latency.
@@ -71,16 +87,25 @@ impl Row {
 pub const OFFERED_RATE: u32 = 2_000;
 
 /// The name of the row in which every session reads and writes at a fixed rate.
-pub const OPEN_LOOP_ROW: &str = "50/50, 16 sessions, 2000/s offered";
+pub const OPEN_LOOP_ROW: &str = "50/50, 16 sessions, 2,000/s offered";
 
 /// The name of the row in which half of the sessions only read. Its latency is that of the reads.
-pub const READERS_ROW: &str = "8 readers beside 8 writers, 2000/s offered";
+pub const READERS_ROW: &str = "8 readers beside 8 writers, 2,000/s offered";
+
+/// The rows whose p99.9 is that of the disk's syncs. It varies so much that they get more runs.
+pub const TAIL_ROWS: [&str; 2] = ["set 16×1", "set 1×1"];
+
+/// Returns the number of runs of a figure that varies much, if the others have `rounds`.
+#[must_use]
+pub const fn tail_rounds(rounds: usize) -> usize {
+    3 * rounds - 2
+}
 
 /// The labels of the pipelined loads that differ only in their share of reads, with that share in
 /// percent.
 pub const READ_SHARES: [(&str, u32); 3] = [("read", 100), ("50/50", 50), ("set", 0)];
 
-/// Returns the load that warms up a JVM. It has the operations of all rows.
+/// Returns the load that warms up a JVM. It has the operations of most rows.
 #[must_use]
 pub fn warm_up() -> Row {
     Row::closed("warm-up", "get=8,set=8,create=1,delete=1", 48, 16)
@@ -113,6 +138,23 @@ pub fn one_server(transport: Transport) -> Vec<Row> {
 #[must_use]
 pub fn three_servers() -> Vec<Row> {
     pipelined(48)
+}
+
+/// Returns the rows with the requests of applications. The listing comes before the rows that add
+/// children to its parent.
+#[must_use]
+pub fn applications() -> Vec<Row> {
+    let mut rows = vec![
+        Row::closed("list 10,000 children", "children", 8, 1),
+        Row { keys: 1_000, paths: PathShape::Deep, ..Row::closed("multi of ten", "multi", 16, 4) },
+    ];
+    for kilobytes in [100, 500] {
+        for (label, shares) in [("read", "get"), ("set", "set")] {
+            let row = Row::closed(&format!("{label} {kilobytes} kB"), shares, 8, 1);
+            rows.push(Row { value_bytes: kilobytes * 1_000, keys: LARGE_KEYS, ..row });
+        }
+    }
+    rows
 }
 
 /// Returns a row for each share of reads.

@@ -9,7 +9,7 @@ use crate::report::Outcome;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Throughput {
-    /// The most runs for a row and contender.
+    /// The number of runs for a contender in most rows.
     pub rounds: usize,
     /// The measured duration of each run, in seconds.
     pub seconds: f64,
@@ -19,12 +19,20 @@ pub struct Throughput {
     pub one: Vec<RowResult>,
     /// The rows for three servers.
     pub three: Vec<RowResult>,
+    /// The rows with the requests of applications, for a standalone server.
+    #[serde(default)]
+    pub applications: Vec<RowResult>,
 }
 
 impl Throughput {
     /// Takes the settings and the rows of `newer`. A row replaces the one of the same name.
     pub fn merge(&mut self, newer: Self) {
-        for (old, new) in [(&mut self.one, newer.one), (&mut self.three, newer.three)] {
+        let tables = [
+            (&mut self.one, newer.one),
+            (&mut self.three, newer.three),
+            (&mut self.applications, newer.applications),
+        ];
+        for (old, new) in tables {
             for row in new {
                 match old.iter_mut().find(|old| old.name == row.name) {
                     Some(old) => *old = row,
@@ -37,10 +45,15 @@ impl Throughput {
         self.java_warm_up_seconds = newer.java_warm_up_seconds;
     }
 
+    /// Returns the rows of all tables.
+    pub fn rows(&self) -> impl Iterator<Item = &RowResult> {
+        self.one.iter().chain(&self.three).chain(&self.applications)
+    }
+
     /// Whether any contender failed in any row.
     #[must_use]
     pub fn has_failure(&self) -> bool {
-        let mut cells = self.one.iter().chain(&self.three).flat_map(|row| &row.cells);
+        let mut cells = self.rows().flat_map(|row| &row.cells);
         cells.any(|cell| cell.failure.is_some())
     }
 }

@@ -26,6 +26,10 @@ pub struct Summary {
     pub p99s_us: (f64, f64),
     /// The 99.9th percentile latency, in µs.
     pub p999_us: f64,
+    /// The lowest and the highest 99.9th percentile latency of the runs, in µs.
+    pub p999s_us: (f64, f64),
+    /// The bytes that all servers wrote to the disk per operation, if the load writes.
+    pub disk_bytes: Option<f64>,
     /// The CPU time of all servers per operation, in µs.
     pub cpu_us: f64,
     /// The share of one CPU that the load generator used.
@@ -58,6 +62,11 @@ impl Summary {
             p99_us: median(|run| run.outcome.latency.p99_us),
             p99s_us: statistics::range(&values(|run| run.outcome.latency.p99_us)),
             p999_us: median(|run| run.outcome.latency.p999_us),
+            p999s_us: statistics::range(&values(|run| run.outcome.latency.p999_us)),
+            disk_bytes: runs[0]
+                .outcome
+                .writes()
+                .then(|| median(|run| run.outcome.disk_bytes_per_operation)),
             cpu_us: median(|run| run.outcome.server_us_per_operation),
             generator_share: median(|run| run.outcome.generator_share()),
             read_back: runs.iter().map(checked).sum(),

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use super::chooser::Chooser;
 use super::tally::{Tally, Window};
-use crate::cpu::CpuTimes;
+use crate::cpu::{self, CpuTimes};
 use crate::ledger::{KeyWrite, Ledger};
 use crate::requests::{Request, Requests};
 use crate::secure::SecurePorts;
@@ -32,7 +32,7 @@ const SPIN_NS: u64 = 100_000;
 /// The maximum number of events per `epoll_wait`.
 const EVENTS: usize = 256;
 
-/// The initial size of the read buffer. It grows for larger replies.
+/// The most bytes that one read takes.
 const READ_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +109,9 @@ impl<'a> Driver<'a> {
         let mut events = Vec::with_capacity(EVENTS);
         let (mut before, mut window) = (CpuTimes::default(), None);
         let (mut began_ns, mut drain_deadline_ns) = (0, u64::MAX);
+        // Linux shows the writes only of the user's own processes.
+        let written = || processes.iter().flat_map(|&id| cpu::written_bytes(id)).sum::<u64>();
+        let mut written_before = 0;
         let mut idle_check_ns = nanoseconds(IDLE_CHECK_INTERVAL);
         self.clock = Clock::start();
         if let Pace::Outstanding(count) = self.pace {
@@ -124,6 +127,7 @@ impl<'a> Driver<'a> {
             match self.phase {
                 Phase::WarmUp if now_ns >= self.measured_from_ns => {
                     before = CpuTimes::now(processes)?;
+                    written_before = written();
                     began_ns = now_ns;
                     self.phase = Phase::Measured;
                 }
@@ -132,6 +136,7 @@ impl<'a> Driver<'a> {
                     window = Some(Window {
                         seconds: (now_ns - began_ns) as f64 / 1e9,
                         cpu: CpuTimes::now(processes)?.since(&before),
+                        disk_bytes: written().saturating_sub(written_before),
                     });
                     drain_deadline_ns = now_ns + nanoseconds(DRAIN_TIMEOUT);
                     self.phase = Phase::Drain;
@@ -305,7 +310,7 @@ impl<'a> Driver<'a> {
         for sent in in_flight.drain() {
             let target = sent.request.target;
             match sent.request.operation {
-                Operation::Set => self.ledger.mark_set_unknown(target),
+                Operation::Set | Operation::Multi => self.ledger.mark_set_unknown(target),
                 Operation::Create | Operation::Delete => self.ledger.mark_created_unknown(target),
                 _ => {}
             }
@@ -318,7 +323,7 @@ impl<'a> Driver<'a> {
     }
 }
 
-/// Records a successful set or create in the ledger.
+/// Records a successful set, multi or create in the ledger.
 fn acknowledge(
     ledger: &mut Ledger,
     session: usize,
@@ -327,8 +332,10 @@ fn acknowledge(
 ) -> Result<()> {
     let target = request.target;
     match request.operation {
-        Operation::Set if reply.err == 0 => {
-            let zxid = reply.modified_zxid()?;
+        Operation::Set | Operation::Multi if reply.err == 0 => {
+            let is_multi = request.operation == Operation::Multi;
+            let set = if is_multi { reply.first_of_multi()? } else { reply };
+            let zxid = set.modified_zxid()?;
             let stamp = request.stamp;
             ledger.acknowledge_set(target, KeyWrite { zxid, stamp });
         }

@@ -8,10 +8,12 @@ use crate::latency::Latencies;
 use crate::report::{Kind, Load, Outcome, unix_seconds};
 use crate::workload::{Operation, Workload};
 
-/// The duration and CPU use of the measurement phase.
+/// The duration and the costs of the measurement phase.
 pub(super) struct Window {
     pub(super) seconds: f64,
     pub(super) cpu: CpuUse,
+    /// The bytes that the servers wrote to the disk.
+    pub(super) disk_bytes: u64,
 }
 
 /// The latencies by operation, and the failure counts.
@@ -88,6 +90,7 @@ impl Tally {
             cpu: window.cpu,
             server_us_per_operation: per_operation(window.cpu.servers_ns),
             generator_us_per_operation: per_operation(window.cpu.generator_ns),
+            disk_bytes_per_operation: window.disk_bytes as f64 / operations.max(1) as f64,
             verification: None,
         }
     }

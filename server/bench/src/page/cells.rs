@@ -9,11 +9,16 @@ use crate::compare::summary::{Summary, best_java, summary_of};
 use crate::parts::failover::Trial;
 use crate::parts::java_client::ClientRun;
 use crate::parts::real_clients::{Library, Noticed};
-use crate::results::ByServer;
+use crate::results::{ByServer, Results};
 use crate::statistics::{median, range};
 
 /// The names of the servers in the results.
 pub(super) const SERVERS: [&str; 3] = ["zab", "Java", "Java tuned"];
+
+/// Returns the version of zab-server without its commit.
+pub(super) fn zab_release(results: &Results) -> &str {
+    results.machine.zab_server.split(' ').next().unwrap_or_default()
+}
 
 /// Returns a table. The cells of the header and of each row are separated by ` | `.
 pub(super) fn table(header: &str, rows: impl IntoIterator<Item = String>) -> String {
@@ -80,12 +85,17 @@ pub(super) fn summaries(rows: &[RowResult], name: &str) -> [Option<Summary>; 2] 
     [row.and_then(|row| summary_of(row, "zab")), java]
 }
 
-pub(crate) fn median_time(times_ms: &[f64]) -> String {
+/// Returns the median of `times_ms`, and their range.
+pub(crate) fn time(times_ms: &[f64]) -> String {
+    median_time(times_ms) + &spread(times_ms)
+}
+
+pub(super) fn median_time(times_ms: &[f64]) -> String {
     milliseconds(median(times_ms))
 }
 
 /// Returns the lowest and the highest time in parentheses, if there are several.
-pub(crate) fn spread(times_ms: &[f64]) -> String {
+fn spread(times_ms: &[f64]) -> String {
     let (low, high) = range(times_ms);
     match times_ms {
         [_] => String::new(),
@@ -99,6 +109,11 @@ fn noticed(trials: &[Trial], library: Library) -> impl Iterator<Item = &Noticed>
 
 pub(super) fn pauses_ms(trials: &[Trial], library: Library) -> Vec<f64> {
     noticed(trials, library).map(|it| it.pause_ms).collect()
+}
+
+/// Returns the pauses of the clients whose own server was not frozen.
+pub(super) fn other_pauses_ms(trials: &[Trial], library: Library) -> Vec<f64> {
+    trials.iter().filter_map(|trial| trial.other_pauses_ms.get(&library).copied()).collect()
 }
 
 /// Returns the highest value of a count in any trial.

@@ -1,19 +1,21 @@
 //! Renders the section of each part: how it was measured, and its table.
 
 use super::cells::{
-    SERVERS, any, both, client_runs, each, highest, median_time, or_absent, pauses_ms, rates,
-    slope, spread, summaries, table,
+    SERVERS, any, both, client_runs, each, highest, or_absent, other_pauses_ms, pair, pauses_ms,
+    rates, slope, summaries, table, time,
 };
-use super::throughput::tables;
-use super::units::{bytes, count, duration, thousands, times};
+use super::throughput::{tables, with_range};
+use super::units::{ABSENT, bytes, count, duration, thousands, times};
+use crate::compare::plan::TAIL_ROWS;
 use crate::cpu::CpuShares;
 use crate::parts::failover::Fault;
 use crate::parts::java_client::{ClientRun, WARM_UP_ROUNDS};
 use crate::parts::real_clients::{self, Library};
+use crate::parts::reconnect::{self, Reconnect};
 use crate::parts::{fan_out, find, join, large_tree, memory, proxy};
 use crate::process::SHORT_TIMERS;
 use crate::results::Results;
-use crate::statistics::median;
+use crate::statistics::{median, range};
 
 /// A process is the limit if it uses this share of its CPU. The rest goes to interrupts and steal.
 const SATURATED: f64 = 0.85;
@@ -56,6 +58,14 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
                 highest(trials, Library::Java, |it| it.disconnects),
                 highest(trials, Library::Java, |it| it.failures),
             ));
+            let others_ms = Library::ALL.map(|library| other_pauses_ms(trials, library));
+            if others_ms.iter().all(|pauses| !pauses.is_empty()) {
+                let pauses = others_ms.map(|pauses| time(&pauses)).join(" | ");
+                let name = fault.name();
+                rows.push(format!(
+                    "{name}, other servers' clients | {server} | {pauses} | – | – | –"
+                ));
+            }
         }
     }
     let trials = results.failover.values().flat_map(|by_server| by_server.values());
@@ -69,7 +79,8 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
          ms and repeats a failed write. The pause is the longest write of any session.\n\n\
          A fault has {most_trials} trials, each with a new ensemble. The counts are the highest of \
          any trial. Disconnects and failed writes are the Java client's. If the leader does not \
-         return, only the clients of the other servers count.\n{plot}{}\n{faults}\
+         return, only the clients of the other servers count. The row of a frozen leader counts its \
+         own clients too, which no server can answer meanwhile.\n{plot}{}\n{faults}\
          - **Tuned:** where timers matter, Apache ZooKeeper also runs with {}. It then detects a \
          silent server in 500 ms, as zab-server does by default. A client that tries a hung \
          server still waits a third of its session timeout.\n",
@@ -80,6 +91,46 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
             rows
         ),
         SHORT_TIMERS.map(|(key, value)| format!("`{key}={value}`")).join(", "),
+    )
+}
+
+pub(super) fn reconnect(results: &Results) -> String {
+    let mut rows = Vec::new();
+    for (server, trials) in ["zab", "Java"].into_iter().zip(pair(&results.reconnect)) {
+        for trials in trials.into_iter().flat_map(|all| Reconnect::by_clients(all)) {
+            let middle = |figure: fn(&Reconnect) -> f64| median(&each(trials, figure));
+            let row = format!(
+                "{} | {server} | {} | {} | {} | {}",
+                count(trials[0].clients),
+                time(&each(trials, |it| it.duration_ms)),
+                count(middle(|it| it.left_out.into()) as u64),
+                count(middle(|it| it.closed.into()) as u64),
+                duration(middle(|it| it.cpu_us)),
+            );
+            rows.push((trials[0].clients, row));
+        }
+    }
+    if rows.is_empty() {
+        return String::new();
+    }
+    rows.sort_by_key(|(clients, _)| *clients);
+    format!(
+        "\n## Reconnecting with TLS\n\n\
+         Thousands of clients resume their sessions on a standalone server, as they do when \
+         another server has failed. Their first attempts are spread over one second. The server \
+         has one CPU, and all clients share another, which can limit them.\n{}\n\
+         - **Handshake:** TLS 1.3 with P-256 certificates on both sides. A client waits {} ms \
+         before it answers the server's part. Apache ZooKeeper is tuned and uses BoringSSL.\n\
+         - **Closed connections:** a client whose connection is closed waits up to a second, and \
+         tries again. It never gives up an open connection. zab-server closes the oldest \
+         connection when [too many](reference/limits.md#connections-and-sessions) have no session yet.\n\
+         - **Left out:** the clients that have no session after {} s, when a trial ends.\n",
+        table(
+            "Clients | Server | Time until the last has its session | Left out | Closed connections | CPU time per client",
+            rows.into_iter().map(|(_, row)| row)
+        ),
+        reconnect::CLIENT_TIME.as_millis(),
+        reconnect::TIME_LIMIT.as_secs(),
     )
 }
 
@@ -160,17 +211,18 @@ pub(super) fn large_tree(results: &Results) -> String {
             let mut runs = results.large_tree.get(server).into_iter().flatten();
             let Some(run) = runs.find(|it| it.znodes == znodes) else { continue };
             rows.push(format!(
-                "{} | {server} | {} | {} | {} | {}",
+                "{} | {server} | {} | {} | {} | {} | {}",
                 count(znodes),
                 thousands(run.rate),
                 duration(run.p99_us),
                 bytes(run.disk_bytes_each),
-                count(run.writes_per_snapshot),
+                run.log_bytes_each.map_or(ABSENT.to_owned(), bytes),
+                format_args!("{:.2} million", f64::from(run.writes_per_snapshot) / 1e6),
             ));
         }
     }
-    let for_each_tree = |setting: fn(u32) -> u32| {
-        Vec::from_iter(trees.iter().map(|it| count(setting(it.znodes)))).join(" and ")
+    let for_each_tree = |setting: fn(u32) -> String| {
+        Vec::from_iter(trees.iter().map(|it| setting(it.znodes))).join(" and ")
     };
     format!(
         "\n## Large tree\n\n\
@@ -178,40 +230,55 @@ pub(super) fn large_tree(results: &Results) -> String {
          load generator. 64 sessions each keep 16 writes to random znodes in flight. A row is one \
          run, which ends when the server has finished a snapshot on its own schedule.\n{}\n\
          - **Settings:** zab-server has its defaults. For the two trees, Apache ZooKeeper has a \
-         `snapCount` of {}, and a heap of {} MiB. It takes a snapshot at a random count between \
+         `snapCount` of {}, and a heap of {} GiB. It takes a snapshot at a random count between \
          half of `snapCount` and all of it.\n\
          - **Bytes:** what Linux counts as written by the process. A write has its part of the \
-         log, and an equal share of one snapshot.\n",
+         log, and an equal share of one snapshot. zab-server fills each log file with zeros \
+         before it uses the file, which [shortens its syncs](internals/storage.md#writing-and-loading) \
+         and writes each byte of the log twice.\n\
+         - **Snapshots:** the two servers do not take them equally often, so only the bytes of \
+         the log compare equal work. Apache ZooKeeper's default `snapCount` is 100,000, with which \
+         its snapshots would take many more bytes.\n",
         table(
-            "Znodes | Server | Writes/s | p99 | Bytes to the disk per write | Writes per snapshot",
+            "Znodes | Server | Writes/s | p99 | Bytes to the disk per write | Of those, for the log | Writes per snapshot",
             rows
         ),
-        for_each_tree(large_tree::snap_count),
-        for_each_tree(large_tree::heap_mib),
+        for_each_tree(|znodes| count(large_tree::snap_count(znodes))),
+        for_each_tree(|znodes| format!("{:.1}", f64::from(large_tree::heap_mib(znodes)) / 1024.0)),
     )
 }
 
 pub(super) fn throughput(results: &Results, plots: &str) -> String {
     let results = &results.throughput;
-    if results.one.is_empty() && results.three.is_empty() {
+    if results.rows().next().is_none() {
         return String::new();
     }
+    let tail_runs = summaries(&results.one, TAIL_ROWS[0])[0].map_or(0, |zab| zab.runs);
+    let more_runs = if tail_runs > results.rounds {
+        format!(
+            " The rows {} have {tail_runs}, because their p99.9 varies most.",
+            TAIL_ROWS.join(" and ")
+        )
+    } else {
+        String::new()
+    };
     format!(
         "\n## Throughput and latency\n\n\
          - **Load:** 64×16 means 64 sessions with 16 requests in flight on each, for 10,000 \
          znodes. 50/50 is the ratio of reads to writes. At an offered rate, latency counts from \
          the scheduled send time. The row with readers shows the latency of the reads.\n\
-         - **Runs:** a row has {} runs of {} s, which alternate between the servers. A JVM \
+         - **Runs:** a row has {} runs of {} s, which alternate between the servers.{} A JVM \
          is first warmed up for {} s, while its compiler may use the load generator's CPU.\n\
          - **Configuration:** a row for one server tries Apache ZooKeeper's default and tuned \
          settings in the first round. The one with the higher throughput continues, or at an \
-         offered rate the one with the lower p99. Three servers run only tuned.\n\
+         offered rate the one with the lower p99. Three servers and the requests of applications run only tuned.\n\
          - **TLS:** version 1.3 with client certificates. \
-         Apache ZooKeeper uses Netty and the JDK's TLS provider.\n\
+         Apache ZooKeeper uses Netty, with the JDK's TLS by default and with BoringSSL when tuned.\n\
          - **CPU/op:** the servers' user and system time per operation. Noise affects it \
          least.\n{plots}{}",
         results.rounds,
         results.seconds,
+        more_runs,
         results.java_warm_up_seconds,
         tables(results),
     )
@@ -254,12 +321,11 @@ pub(super) fn proxy(results: &Results) -> String {
 
 pub(super) fn find(results: &Results) -> String {
     let Some(first) = results.find.first() else { return String::new() };
-    let cell = |times_ms: Vec<f64>| format!("{}{}", median_time(&times_ms), spread(&times_ms));
     let rows = results.find.iter().map(|search| {
-        let time = cell(each(&search.rounds, |it| it.duration_ms));
+        let duration = time(&each(&search.rounds, |it| it.duration_ms));
         let peak = search.rounds.iter().map(|it| it.peak_bytes).max().unwrap_or(0);
-        let p99 = [0, 1].map(|index| cell(each(&search.rounds, |it| it.p99_ms[index])));
-        format!("`{}` | {time} | {} | {}", search.option, bytes(peak as f64), p99.join(" | "))
+        let p99 = [0, 1].map(|index| time(&each(&search.rounds, |it| it.p99_ms[index])));
+        format!("`{}` | {duration} | {} | {}", search.option, bytes(peak as f64), p99.join(" | "))
     });
     format!(
         "\n## Find\n\n\
@@ -306,7 +372,9 @@ pub(super) fn java_client(results: &Results) -> String {
         let middle = |runs: &[&ClientRun], of: fn(&&ClientRun) -> f64| median(&each(runs, of));
         let rates = cells(&|runs| rates(&each(runs, |it| it.rate)));
         let latencies = cells(&|runs| {
-            [middle(runs, |it| it.p50_us), middle(runs, |it| it.p99_us)].map(duration).join(", ")
+            let p99s_us = each(runs, |it| it.p99_us);
+            let p99 = with_range(median(&p99s_us), range(&p99s_us));
+            format!("{}, {p99}", duration(middle(runs, |it| it.p50_us)))
         });
         let limits = cells(&|runs| {
             let client = middle(runs, |it| it.cpu.client);
@@ -314,6 +382,8 @@ pub(super) fn java_client(results: &Results) -> String {
         });
         format!("{name} | {rates} | {latencies} | {limits}")
     });
+    let workloads = client_runs(&results.java_client);
+    let lock_runs = workloads.last().and_then(|(_, [zab, _])| zab.as_ref()).map_or(0, Vec::len);
     let table = table(
         "Workload | zab ops/s | Java ops/s | zab p50, p99 | Java p50, p99 | Limit with zab | Limit with Java",
         rows,
@@ -328,7 +398,7 @@ pub(super) fn java_client(results: &Results) -> String {
          - **Synchronous:** each thread has its own session, and reads and writes in turn.\n\
          - **Asynchronous:** one session keeps 256 requests in flight.\n\
          - **Lock:** an operation waits for a shared `InterProcessMutex`, acquires it and \
-         releases it.\n\
+         releases it. The row has {lock_runs} runs.\n\
          - **Limit:** the process that uses at least {:.0} % of its CPU, including a JVM's \
          compiler. If neither does, they wait for each other and for the disk.\n",
         SATURATED * 100.0,
@@ -342,8 +412,4 @@ fn limited_by(cpu: CpuShares) -> &'static str {
         (false, true) => "server",
         (false, false) => "neither",
     }
-}
-
-fn time(times_ms: &[f64]) -> String {
-    median_time(times_ms) + &spread(times_ms)
 }

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::cells::{bare_syncs, each, or_absent, summaries};
-use super::units::{ABSENT, duration, thousands, times};
-use crate::compare::plan::OPEN_LOOP_ROW;
+use super::cells::{self, bare_syncs, each, or_absent, summaries};
+use super::units::{ABSENT, bytes, count, duration, thousands, times};
+use crate::compare::plan::{LARGE_KEYS, LARGE_WRITES_DIVISOR, OPEN_LOOP_ROW};
 use crate::compare::results::{RowResult, Throughput};
 use crate::compare::summary::{Summary, best_java, summary_of};
 use crate::statistics::{median, range};
@@ -26,7 +26,7 @@ pub(super) fn tables(results: &Throughput) -> String {
         text.push_str(&table(&results.one));
         text.push_str(&tail(&results.one));
     }
-    text + &notes(results)
+    text + &applications(results) + &notes(results)
 }
 
 /// Returns a table of how zab-server differs from the baseline build in each row.
@@ -75,6 +75,35 @@ fn table(rows: &[RowResult]) -> String {
     text
 }
 
+/// Returns the table with the requests of applications, and the bytes that their writes cost.
+fn applications(results: &Throughput) -> String {
+    let rows = &results.applications;
+    if rows.is_empty() {
+        return String::new();
+    }
+    let disk_rows = rows.iter().filter_map(|row| {
+        let cells = summaries(rows, &row.name).map(|summary| summary?.disk_bytes.map(bytes));
+        let has_writes = cells.iter().any(Option::is_some);
+        has_writes.then(|| format!("{} | {}", row.name, cells.map(or_absent).join(" | ")))
+    });
+    format!(
+        "\n### Requests of applications\n\n\
+         One server and the load generator each have their own CPU. A JVM is also warmed up with \
+         the load of each row.\n\n{}\n\
+         - **List:** `getChildren2` returns names of 9 bytes. They do not change, so Apache \
+         ZooKeeper answers from its cache of responses.\n\
+         - **Multi:** like those of ClickHouse, it changes a znode with a long path and several \
+         children at once. It sets and checks a znode with a path of 115 bytes, deletes four \
+         children, and creates four. The whole multi counts as one operation.\n\
+         - **Large values:** they are in {LARGE_KEYS} znodes. A run of writes takes only {:.1} s, \
+         because it writes gigabytes.\n\n\
+         Linux counts these bytes as written to the disk for each operation:\n{}",
+        table(rows),
+        results.seconds / f64::from(LARGE_WRITES_DIVISOR),
+        cells::table("Load | zab | Java", disk_rows),
+    )
+}
+
 /// Returns the p99 that the disk alone allows at a fixed request rate.
 fn tail(rows: &[RowResult]) -> String {
     let p99s_us = each(&bare_syncs(rows), |it| it.scheduled_writes.p99_us);
@@ -93,15 +122,13 @@ fn tail(rows: &[RowResult]) -> String {
     )
 }
 
-fn with_range(us: f64, (low, high): (f64, f64)) -> String {
+pub(super) fn with_range(us: f64, (low, high): (f64, f64)) -> String {
     format!("{} ({}–{})", duration(us), duration(low), duration(high))
 }
 
 fn notes(results: &Throughput) -> String {
     let cells: Vec<_> = results
-        .one
-        .iter()
-        .chain(&results.three)
+        .rows()
         .flat_map(|row| row.cells.iter().map(move |cell| (&row.name, cell)))
         .collect();
     let summaries: Vec<_> = cells.iter().filter_map(|(_, cell)| Summary::of(cell)).collect();
@@ -109,7 +136,8 @@ fn notes(results: &Throughput) -> String {
     let mut text = format!(
         "\n### Notes\n\n\
          After each run with writes, a sample of the acknowledged writes is read back from every \
-         server. {read_back} writes were checked{}.\n",
+         server. {} writes were checked{}.\n",
+        count(read_back),
         if results.has_failure() { "" } else { ", and none was missing or different" }
     );
     if summaries.iter().any(|summary| summary.generator_bound) {
@@ -152,18 +180,22 @@ fn rate(summary: Option<Summary>) -> String {
     }
 }
 
-/// At a fixed request rate, the p99 is the result of the row, so it has its range.
+/// At a fixed request rate, the p99 is the result of the row, so it has its range. The p99.9
+/// always has it, because a few slow syncs decide it.
 fn latencies(row: &RowResult, summary: Option<Summary>) -> String {
     let Some(it) = summary else {
         return ABSENT.to_owned();
     };
     let p99 =
         if row.measures_rate { duration(it.p99_us) } else { with_range(it.p99_us, it.p99s_us) };
-    [duration(it.p50_us), p99, duration(it.p999_us)].join(", ")
+    let p999 =
+        if it.runs == 1 { duration(it.p999_us) } else { with_range(it.p999_us, it.p999s_us) };
+    [duration(it.p50_us), p99, p999].join(", ")
 }
 
 fn cpu(summary: Option<Summary>) -> String {
-    summary.map_or_else(|| ABSENT.to_owned(), |it| format!("{:.2} µs", it.cpu_us))
+    let show = |us: f64| if us < 100.0 { format!("{us:.2} µs") } else { duration(us) };
+    or_absent(summary.map(|it| show(it.cpu_us)))
 }
 
 #[cfg(test)]
@@ -208,6 +240,7 @@ mod tests {
                 cpu: CpuUse::default(),
                 server_us_per_operation: cpu_us,
                 generator_us_per_operation: 0.5,
+                disk_bytes_per_operation: 0.0,
                 verification: Some(Verification { checked: 100, ..Verification::default() }),
             },
             disturbed: false,
@@ -234,7 +267,7 @@ mod tests {
                 cells,
                 bare_syncs: Vec::new(),
             }],
-            three: Vec::new(),
+            ..Throughput::default()
         };
         assert!(change_from_baseline(&results).ends_with("| 1 | set | -10.0 % | +10.0 % |\n"));
         assert!(best_java(&results.one[0]).is_none());
@@ -285,6 +318,7 @@ mod tests {
                     cell("Java", vec![run(60_000.0, 900.0, 29.0), run(62_000.0, 940.0, 30.0)]),
                 ],
             }],
+            applications: Vec::new(),
         };
         let document = tables(&results);
         let (_, tables) = document.split_once("### Three servers").unwrap();
@@ -295,7 +329,7 @@ mod tests {
 
             | Load | zab ops/s | Java ops/s | Ratio | zab p50, p99, p99.9 | Java p50, p99, p99.9 | zab CPU/op | Java CPU/op |
             |---|---|---|---|---|---|---|---|
-            | read 48×16 | – | 61.0 k (60.0 k–62.0 k) | – | – | 920 µs, 1.84 ms, 9.20 ms | – | 29.50 µs |
+            | read 48×16 | – | 61.0 k (60.0 k–62.0 k) | – | – | 920 µs, 1.84 ms, 9.20 ms (9.00 ms–9.40 ms) | – | 29.50 µs |
 
             ### One server
 
@@ -303,7 +337,7 @@ mod tests {
 
             | Load | zab ops/s | Java ops/s | Ratio | zab p50, p99, p99.9 | Java p50, p99, p99.9 | zab CPU/op | Java CPU/op |
             |---|---|---|---|---|---|---|---|
-            | set 64×16 | >~450 k (400 k–500 k) | 45.0 k tuned | **10×** | 650 µs, 1.30 ms, 6.50 ms | 18.0 ms, 36.0 ms, 180.0 ms | 1.75 µs | 20.00 µs |
+            | set 64×16 | >~450 k (400 k–500 k) | 45.0 k tuned | **10×** | 650 µs, 1.30 ms, 6.50 ms (6.00 ms–7.00 ms) | 18.0 ms, 36.0 ms, 180.0 ms | 1.75 µs | 20.00 µs |
 
             ### Notes
 

@@ -1,7 +1,7 @@
 //! Formats figures with about three significant digits and their unit.
 
 /// The cell of a figure that was not measured.
-pub(super) const ABSENT: &str = "–";
+pub(crate) const ABSENT: &str = "–";
 
 pub(super) fn times(ratio: f64) -> String {
     let digits = if ratio < 9.95 { 1 } else { 0 };
@@ -30,7 +30,7 @@ pub(super) fn milliseconds(ms: f64) -> String {
     }
 }
 
-pub(super) fn bytes(count: f64) -> String {
+pub(crate) fn bytes(count: f64) -> String {
     let units = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     match units.into_iter().find(|(size, _)| count.abs() >= size * 0.9995) {
         Some((size, unit)) => format!("{} {unit}", three_digits(count / size)),
@@ -39,7 +39,8 @@ pub(super) fn bytes(count: f64) -> String {
 }
 
 /// Returns `number` with commas between groups of three digits.
-pub(super) fn count(number: u32) -> String {
+pub(crate) fn count(number: impl Into<u64>) -> String {
+    let number = number.into();
     match number {
         0..1_000 => number.to_string(),
         _ => format!("{},{:03}", count(number / 1_000), number % 1_000),
@@ -59,6 +60,6 @@ mod tests {
     fn unit_is_chosen_after_rounding() {
         assert_eq!([999.4, 999.6, 2.156e9].map(bytes), ["999 B", "1.00 kB", "2.16 GB"]);
         assert_eq!([9.996, 999.6, 10_140.0].map(milliseconds), ["10.0 ms", "1.00 s", "10.1 s"]);
-        assert_eq!([999, 4_000, 10_000_001].map(count), ["999", "4,000", "10,000,001"]);
+        assert_eq!([999_u32, 4_000, 10_000_001].map(count), ["999", "4,000", "10,000,001"]);
     }
 }

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::local::process::{self, Process};
 use e2e::local::server::TIMEOUT;
 use e2e::scratch::free_port;
 use serde::{Deserialize, Serialize};
+use testkit::process::{self, Process};
 
 use super::tool::{self, Unavailable, output_of};
 use crate::compare::plan::{KEYS, VALUE_BYTES};

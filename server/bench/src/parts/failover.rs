@@ -6,14 +6,14 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use e2e::local::proxy::LocalProxy;
 use e2e::local::server::{Server, TIMEOUT};
 use e2e::wait::poll_for;
 use jute::request::SetDataRequest;
 use jute::response::StatResponse;
 use jute::{Decode as _, OpCode};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use testkit::raw_client::RawClient;
 
@@ -104,18 +104,31 @@ impl Fault {
 
     /// Whether the leader does not come back.
     fn is_lasting(self) -> bool {
-        self != Self::Freezes
+        self.signal().is_some()
+    }
+
+    /// Returns the signal that causes a lasting fault.
+    fn signal(self) -> Option<Signal> {
+        match self {
+            Self::Stopped => Some(Signal::TERM),
+            Self::Killed | Self::KilledBehindProxy => Some(Signal::KILL),
+            Self::Hung | Self::HungBehindProxy => Some(Signal::STOP),
+            Self::Freezes => None,
+        }
     }
 }
 
 /// The result of one fault.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Trial {
     /// The number of epochs that began.
     pub elections: i64,
     /// What the clients of each library noticed.
     pub clients: BTreeMap<Library, Noticed>,
+    /// For freezes, the longest write of a session that was not connected to the frozen server.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_pauses_ms: BTreeMap<Library, f64>,
 }
 
 /// Runs `trials` trials of a fault. Each has a new ensemble of three.
@@ -130,12 +143,7 @@ pub fn measure(kind: &Kind, directory: &Path, fault: Fault, trials: usize) -> Re
     Ok(results)
 }
 
-fn trial(
-    kind: &Kind,
-    servers: &Servers,
-    fault: Fault,
-    delay: Duration,
-) -> Result<Trial> {
+fn trial(kind: &Kind, servers: &Servers, fault: Fault, delay: Duration) -> Result<Trial> {
     let (ensemble, members) = (&servers.ensemble, servers.members());
     let first = epoch(members[0].client_address())?;
     let addresses = ensemble.addresses(&[1, 2, 3]);
@@ -155,10 +163,15 @@ fn trial(
     let excluded = if is_disconnecting { sessions_of(leader)? } else { BTreeSet::new() };
     writers.values_mut().for_each(|it| it.begin(&excluded));
 
-    inject(fault, servers)?;
-    sleep(if fault.is_lasting() { AFTER_FAULT } else { AFTER_RECOVERY });
+    let mut trial = Trial::default();
+    if let Some(signal) = fault.signal() {
+        leader.signal(signal)?;
+        sleep(AFTER_FAULT);
+    } else {
+        trial.other_pauses_ms = freeze_leaders(servers, &writers)?;
+        sleep(AFTER_RECOVERY);
+    }
 
-    let mut trial = Trial { elections: 0, clients: BTreeMap::new() };
     let awaited = before + i64::from(fault.is_lasting());
     for (library, mut writers) in writers {
         let (noticed, epoch) = poll_for(TIMEOUT, "all sessions to write again", || {
@@ -178,25 +191,28 @@ fn sessions_of(server: &Server) -> Result<BTreeSet<i64>> {
     fields.map(|id| Ok(u64::from_str_radix(id, 16)?.cast_signed())).collect()
 }
 
-/// Causes `fault`. If it is not lasting, this returns when it has ended.
-fn inject(fault: Fault, servers: &Servers) -> Result<()> {
-    let (members, leader) = (servers.members(), servers.leader()?);
-    let process = Pid::from_raw(members[leader].process_id().try_into()?).context("no process")?;
-    match fault {
-        Fault::Stopped => kill_process(process, Signal::TERM)?,
-        Fault::Killed | Fault::KilledBehindProxy => kill_process(process, Signal::KILL)?,
-        Fault::Hung | Fault::HungBehindProxy => kill_process(process, Signal::STOP)?,
-        Fault::Freezes => {
-            for _ in 0..FREEZES {
-                let leader = members[poll_for(TIMEOUT, "a leader", || servers.leader().map(Some))?];
-                leader.pause()?;
-                sleep(FREEZE);
-                leader.resume()?;
-                sleep(BETWEEN_FREEZES);
-            }
+/// Freezes the current leader several times. Returns the longest write of the sessions that were
+/// connected to another server when a freeze began.
+fn freeze_leaders(
+    servers: &Servers,
+    writers: &BTreeMap<Library, Writers>,
+) -> Result<BTreeMap<Library, f64>> {
+    let members = servers.members();
+    let mut pauses_ms = BTreeMap::new();
+    for _ in 0..FREEZES {
+        let leader = members[poll_for(TIMEOUT, "a leader", || servers.leader().map(Some))?];
+        let frozen_sessions = sessions_of(leader)?;
+        let positions = Vec::from_iter(writers.values().map(Writers::position));
+        leader.pause()?;
+        sleep(FREEZE);
+        leader.resume()?;
+        sleep(BETWEEN_FREEZES);
+        for ((library, writers), position) in writers.iter().zip(positions) {
+            let longest_ms = pauses_ms.entry(*library).or_default();
+            *longest_ms = writers.pause_ms_since(position, &frozen_sessions).max(*longest_ms);
         }
     }
-    Ok(())
+    Ok(pauses_ms)
 }
 
 /// Returns the epoch of a new write.

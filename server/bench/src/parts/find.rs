@@ -7,12 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
-use e2e::local::process;
 use serde::{Deserialize, Serialize};
+use testkit::process;
 
 use super::fill;
-use super::standalone::{TIMEOUT, process_figure};
+use super::standalone::TIMEOUT;
 use crate::compare::plan::VALUE_BYTES;
+use crate::cpu::process_figure;
 use crate::load::{self, Target};
 use crate::namespace::ROOT;
 use crate::process::{Kind, Options, Servers};

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::local::java;
-use e2e::local::process::{self, Process};
 use e2e::local::server::TIMEOUT;
 use e2e::repository;
 use serde::{Deserialize, Serialize};
+use testkit::process::{self, Process};
 
 use super::real_clients::java_command;
 use super::warm;
+use crate::compare::plan::tail_rounds;
 use crate::cpu::{self, CpuShares};
 use crate::process::{Kind, Servers};
 
@@ -39,8 +40,11 @@ pub struct ClientRun {
     pub cpu: CpuShares,
 }
 
-/// Measures each workload `rounds` times for `measured`, and returns the runs by server. Servers
-/// share a CPU, and the client has its own. A server on a JVM is first warmed up for `warm_up`.
+/// Measures each workload `rounds` times for `measured`, and the lock more often. Returns the runs
+/// by server. Servers share a CPU, and the client has its own.
+///
+/// A server on a JVM is first warmed up for half of `warm_up`. A workload then takes a third of
+/// `warm_up` in each round that warms up the client.
 pub fn measure(
     kinds: &[Kind],
     directory: &Path,
@@ -52,20 +56,22 @@ pub fn measure(
     let (zookeeper, curator) = (java::jars()?, java::jars_of("curator-5.9.0", &pom)?);
     let split = cpu::Split::new()?;
     let start = |kind: &Kind| {
-        warm::start(kind, &directory.join(kind.name().replace(' ', "-")), &split, warm_up)
+        warm::start(kind, &directory.join(kind.name().replace(' ', "-")), &split, warm_up / 2)
     };
     let servers = kinds.iter().map(start).collect::<Result<Vec<_>>>()?;
     let mut command = java_command(directory)?;
     command.arg("-cp").arg(format!("{}/*:{}/*", zookeeper.display(), curator.display()));
-    command.arg(repository().join("e2e/java/Workloads.java")).arg(measured.as_millis().to_string());
-    command.args([WARM_UP_ROUNDS, rounds].map(|count| count.to_string()));
+    command.arg(repository().join("e2e/java/Workloads.java"));
+    command.args([warm_up / 3, measured].map(|duration| duration.as_millis().to_string()));
+    command.args([WARM_UP_ROUNDS, rounds, tail_rounds(rounds)].map(|count| count.to_string()));
     for target in servers.iter().map(Servers::target) {
         command.args([target.servers[0].to_string(), target.processes[0].to_string()]);
     }
     let mut client = Process::start(command, &directory.join("client.log"))?;
-    // The four workloads take less than five times `measured`.
-    let runs_max = u32::try_from(5 * (WARM_UP_ROUNDS + rounds) * kinds.len())?;
-    let (status, log) = (client.wait_for_exit(TIMEOUT + runs_max * measured)?, client.log());
+    // The four workloads take less than five times the duration of a run.
+    let runs_max = u32::try_from(5 * (WARM_UP_ROUNDS + tail_rounds(rounds)) * kinds.len())?;
+    let status = client.wait_for_exit(TIMEOUT + runs_max * measured.max(warm_up / 3))?;
+    let log = client.log();
     ensure!(status.success(), "the Java client failed\n{}", process::last_lines(&log, 20));
     let mut runs = BTreeMap::<_, Vec<_>>::new();
     for (line, kind) in log.lines().filter(|line| line.starts_with('{')).zip(kinds.iter().cycle()) {

@@ -54,12 +54,13 @@ pub struct Join {
 }
 
 /// Fills two members of three with `znodes` znodes, and lets the third join `trials` times. The
-/// load before each join takes `measured`.
+/// load before each join takes `measured`. JVMs get that load for `warm_up` first.
 pub fn measure(
     kind: &Kind,
     directory: &Path,
     znodes: u32,
     measured: Duration,
+    warm_up: Duration,
     trials: usize,
 ) -> Result<Vec<Join>> {
     let kinds = [if kind.is_java() { Java } else { Zab }; 3];
@@ -75,9 +76,8 @@ pub fn measure(
     fill::in_batches(&mut client, 0..znodes)?;
     client.close()?;
     let servers = [ensemble.address(RUNNING[0]).parse()?, ensemble.address(RUNNING[1]).parse()?];
-    if kind.is_java() {
-        // This warms up the JVMs for single writes.
-        fill::write_latency(&servers, znodes, RATE, measured, || false)?;
+    if kind.is_java() && !warm_up.is_zero() {
+        fill::write_latency(&servers, znodes, RATE, warm_up, || false)?;
     }
     let trial = |_| {
         let before = fill::write_latency(&servers, znodes, RATE, measured, || false)?;

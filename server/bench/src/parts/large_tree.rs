@@ -60,6 +60,8 @@ pub struct LargeTree {
     pub writes_per_snapshot: u32,
     /// The bytes of the log for each write, plus its share of a snapshot.
     pub disk_bytes_each: f64,
+    /// The bytes of the log alone for each write.
+    pub log_bytes_each: Option<f64>,
 }
 
 /// Returns the heap of a JVM. The old generation is two thirds of it, and a znode takes 430 bytes.
@@ -122,10 +124,18 @@ pub fn measure(
     let writes_per_snapshot = u32::try_from((last_zxid - first_zxid) / count)?;
     let log_bytes = bytes.checked_sub(count * tree.snapshot_bytes);
     let log_bytes = log_bytes.context("Linux does not count the writes to this file system")?;
-    let disk_bytes_each = log_bytes as f64 / writes as f64
-        + tree.snapshot_bytes as f64 / f64::from(writes_per_snapshot);
+    let log_bytes_each = log_bytes as f64 / writes as f64;
+    let disk_bytes_each =
+        log_bytes_each + tree.snapshot_bytes as f64 / f64::from(writes_per_snapshot);
     let (rate, p99_us) = (outcome.rate, outcome.latency.p99_us);
-    Ok(LargeTree { znodes, rate, p99_us, writes_per_snapshot, disk_bytes_each })
+    Ok(LargeTree {
+        znodes,
+        rate,
+        p99_us,
+        writes_per_snapshot,
+        disk_bytes_each,
+        log_bytes_each: Some(log_bytes_each),
+    })
 }
 
 /// Starts a server on a copy of `tree`, and waits until the snapshot of its start is on the disk.

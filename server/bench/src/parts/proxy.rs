@@ -5,14 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use e2e::local::process::{self, Process};
 use e2e::local::server::TIMEOUT;
 use e2e::scratch::free_port;
 use serde::{Deserialize, Serialize};
+use testkit::process::{self, Process};
 
-use super::standalone::process_figure;
 use crate::compare::plan::Row;
-use crate::cpu;
+use crate::cpu::{self, process_figure};
 use crate::load::{self, Target};
 use crate::process::{Kind, Options, Servers};
 use crate::report::Outcome;

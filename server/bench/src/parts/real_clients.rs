@@ -9,11 +9,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use e2e::local::process::{self, Process};
 use e2e::local::server::{TIMEOUT, write_file};
 use e2e::local::{java, python};
 use e2e::repository;
 use serde::{Deserialize, Serialize};
+use testkit::process::{self, Process};
 
 use super::tool::Unavailable;
 
@@ -104,7 +104,18 @@ impl Writers {
     /// Forgets the output so far, and ignores the sessions in `excluded` from now on.
     pub(super) fn begin(&mut self, excluded: &BTreeSet<i64>) {
         self.sessions.retain(|session| !excluded.contains(session));
-        self.skipped = self.process.log().rfind('\n').map_or(0, |end| end + 1);
+        self.skipped = self.position();
+    }
+
+    /// Returns the position in the output after the last complete write.
+    pub(super) fn position(&self) -> usize {
+        self.process.log().rfind('\n').map_or(0, |end| end + 1)
+    }
+
+    /// Returns the longest write after `position` in ms, without the sessions in `excluded`.
+    pub(super) fn pause_ms_since(&self, position: usize, excluded: &BTreeSet<i64>) -> f64 {
+        let counts = |session| !excluded.contains(&session);
+        summarize(&self.process.log()[position..], counts).0.pause_ms
     }
 
     /// Returns what the sessions have noticed since [`Self::begin`], and the latest epoch in which

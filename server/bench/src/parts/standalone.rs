@@ -1,7 +1,5 @@
 //! A standalone server that can be restarted on its data, and whose memory can be read.
 
-use std::fs;
-use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
@@ -11,9 +9,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::server::{ADMIN_SERVER, Server, Setup};
 use e2e::scratch::free_port;
-use testkit::raw_client::RawClient;
+use testkit::raw_client::{RawClient, http};
 
 use super::tool::output_of;
+use crate::cpu::{process_figure, written_bytes};
 use crate::process::{CONFIGURATION, Kind};
 
 /// The session timeout, in ms. It is so long that idle sessions need no pings.
@@ -88,15 +87,11 @@ impl Standalone {
     pub(super) fn take_snapshot(&self) -> Result<()> {
         let address = self.server.admin_address()?;
         let connect = || Ok(Some(TcpStream::connect(address)?));
-        let mut stream = e2e::wait::poll_for(TIMEOUT, "the AdminServer to listen", connect)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.write_all(
-            b"GET /commands/snapshot?streaming=false HTTP/1.1\r\nHost: localhost\r\n\
-              Authorization: digest super:bench\r\nConnection: close\r\n\r\n",
-        )?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).context("failed to wait for a snapshot")?;
-        ensure!(response.starts_with("HTTP/1.1 200"), "failed to take a snapshot: {response}");
+        e2e::wait::poll_for(TIMEOUT, "the AdminServer to listen", connect)?;
+        let login = "Authorization: digest super:bench\r\n";
+        let response = http(address, "GET /commands/snapshot?streaming=false", login, &[]);
+        let (head, _) = response.context("failed to wait for a snapshot")?;
+        ensure!(head.split(' ').nth(1) == Some("200"), "failed to take a snapshot: {head}");
         Ok(())
     }
 
@@ -107,7 +102,7 @@ impl Standalone {
 
     /// Returns the bytes that the process has written to the disk, in whole pages.
     pub(super) fn written_bytes(&self) -> Result<u64> {
-        process_figure(self.server.process_id(), "io", "write_bytes:")
+        written_bytes(self.server.process_id())
     }
 
     /// Returns the last zxid that the server has applied.
@@ -127,12 +122,4 @@ impl Standalone {
         let bytes = total.and_then(|line| line.split_whitespace().last());
         Ok(Some(bytes.context("the class histogram of `jcmd` has no total")?.parse()?))
     }
-}
-
-/// Returns the number after `name` in the process's `file` below `/proc`.
-pub(super) fn process_figure(id: u32, file: &str, name: &str) -> Result<u64> {
-    let text = fs::read_to_string(format!("/proc/{id}/{file}"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix(name));
-    let figure = line.and_then(|line| line.split_whitespace().next());
-    Ok(figure.context("the process has exited")?.parse()?)
 }
