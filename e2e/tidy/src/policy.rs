@@ -146,11 +146,9 @@ const PURE: &[Pure] = &[
         ],
     },
     Pure {
-        directory: "operator/planner",
+        directory: "operator/crd",
         dependencies: &[
-            "api",
             "hex",
-            "jiff",
             "k8s_openapi",
             "kube_core",
             "kube_derive",
@@ -159,6 +157,18 @@ const PURE: &[Pure] = &[
             "serde_json",
             "serde_saphyr",
             "sha1",
+        ],
+    },
+    Pure {
+        directory: "operator/planner",
+        dependencies: &[
+            "api",
+            "crd",
+            "jiff",
+            "k8s_openapi",
+            "kube_core",
+            "serde",
+            "serde_json",
             "strsim",
             "thiserror",
         ],

@@ -7,10 +7,9 @@
 //!
 //! Modules are declared bottom-up: each uses only those above it.
 
-pub mod error;
-pub mod names;
+pub use crd::{self, names};
 
-pub mod crd;
+pub mod error;
 
 pub mod model;
 

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::services::ServerServices;
-pub use crate::crd::site_status::SiteState;
+pub use crate::site_status::SiteState;
 
 /// A Kubernetes cluster that runs some of the voters.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

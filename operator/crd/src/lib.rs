@@ -3,10 +3,12 @@
 //! [`spec`] and [`status`] define the two halves of a `ZabCluster`. [`pool`] defines
 //! `ZabObserverPool`, [`user`] defines `ZabUser`, [`backup`] defines `ZabBackup`, and
 //! [`backup_schedule`] defines `ZabBackupSchedule`. Doc comments in these modules become the
-//! descriptions that `kubectl explain` prints.
+//! descriptions that `kubectl explain` prints. [`names`] has the names of the operator's objects.
 //!
 //! Every check that the API server can make is a CEL rule, so an invalid resource is rejected when
 //! it is applied. Checks that need the state of a running ensemble are reported as conditions.
+
+pub mod names;
 
 pub mod backup_status;
 pub mod from_backup;

@@ -6,8 +6,8 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::crd::status::StorageStatus;
 use crate::names;
+use crate::status::StorageStatus;
 
 /// The persistent volumes of the servers.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

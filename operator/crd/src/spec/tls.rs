@@ -4,7 +4,7 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::crd::tls_mode::{ClientTlsMode, QuorumTlsMode};
+use crate::tls_mode::{ClientTlsMode, QuorumTlsMode};
 
 /// The `zoo.cfg` keys that `spec.tls` sets, or whose defaults it relies on. An entry that ends in a
 /// dot is a prefix.
