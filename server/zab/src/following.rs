@@ -53,8 +53,9 @@ type PacketResult = Result<(), LeaderViolation>;
 /// `Promising` and `Adopting` wait for the local disk, and `Pausing` for a timer. The other stages
 /// wait for the leader. `Adopted` is skipped if UPTODATE arrives during `Adopting`.
 ///
-/// The learner returns to `Pausing` if its link fails before LEADERINFO, or if it reconnects to ask
-/// for other history than the leader has planned. Every other failure ends the role.
+/// The learner returns to `Pausing` if its link fails before LEADERINFO, for at most `DIALS_MAX`
+/// dials. It also does so to ask for other history than the leader has planned. Every other failure
+/// ends the role, once a committed configuration change has been delivered.
 #[derive(Clone, Debug, Hash)]
 enum Stage {
     /// A dial failed, and the learner waits before the next attempt.

@@ -23,8 +23,9 @@ use crate::zxid::{Epoch, Millis, Zxid};
 /// - From `Synced` on, a voter's ACKs count toward commits, because it has the epoch on disk.
 /// - In `UpToDate`, it serves clients, and may get confirmation rounds and send heartbeats.
 ///
-/// A history that fits into one chunk skips `CatchingUp`. A failed lookup returns to `Promised`,
-/// and the learner then gets a snapshot. A learner that reconnects starts again at `Informed`.
+/// A history that is in memory and fits into one chunk skips `CatchingUp`. A failed lookup returns
+/// to `Promised`, and the learner then gets a snapshot. A learner that reconnects starts again at
+/// `Informed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
     /// The learner has identified itself and waits for LEADERINFO.

@@ -67,7 +67,7 @@ pub(super) fn plan(
         _ => allowed.and_then(|()| {
             may_act.then_some(()).ok_or_else(|| Blocker::new("waiting for other changes"))?;
             let server = movable_server(voters, observed, revision, state, &change)?;
-            change.advance(&gate, (server, true), &probe)
+            change.advance(&gate, server, true, &probe)
         }),
     };
     let next = next.unwrap_or_else(|blocker| Next::blocked(&blocker));

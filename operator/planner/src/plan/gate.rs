@@ -9,9 +9,11 @@
 //! - *Up*: it serves clients and is in sync with the leader.
 //! - *Stopped*: it has a pod, and the kubelet reports that its container is not running. A server
 //!   that is not up need not be stopped. It may be loading its data, or be cut off.
-//! - *Settled*: it has been up for `spec.rollout.minReadySeconds`. Before a move to another storage
-//!   class, a server that keeps crashing must be up for longer: see [`settling_seconds`].
-//! - *Fenced*: `spec.maintenance.fenced` names it, so it neither votes nor touches its volume.
+//! - *Settled*: it has been up for `spec.rollout.minReadySeconds`. In a rollout, and before a move to
+//!   another storage class, a server that keeps crashing must be up for longer: see
+//!   [`settling_seconds`].
+//! - *Fenced*: it reports that it is fenced, or a directive fences it at its next start. It then
+//!   neither votes nor touches its volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -123,7 +123,7 @@ fn fence(context: &PlanContext<'_>, builder: &mut PlanBuilder) -> Option<Fence> 
 /// Returns the directive for the server in `spec.maintenance.fenced`, and reports its state.
 ///
 /// A fence is first *pending*: `stale_pod_uid` names the pod that started without it. The fence is
-/// *confirmed* once it is in effect, and the quorum is not checked again after that.
+/// *confirmed* once it is in effect. After that, a lost quorum is reported but does not lift it.
 fn fence_for(
     context: &PlanContext<'_>,
     server: &Server,

@@ -144,7 +144,8 @@ impl<'a> ClassChange<'a> {
     pub fn advance(
         &self,
         gate: &Gate<'_>,
-        (next, is_idle): (&Server, bool),
+        next: &Server,
+        is_idle: bool,
         probe: &Probe<'_>,
     ) -> Result<Next, Blocker> {
         let id = next.member.id;

@@ -71,7 +71,7 @@ pub fn plan(
         let cannot_start = change.has_begun(server) && server.is_stopped();
         let is_restart_pending = |other: &Server| restart_requests::is_pending(context, other);
         let is_free = cannot_start || !context.servers.iter().any(is_restart_pending);
-        change.advance(&gate, (server, may_act && is_idle && is_free), &probe)
+        change.advance(&gate, server, may_act && is_idle && is_free, &probe)
     });
     let left = next.as_ref().map_or_else(Blocker::left, |_| Duration::MAX);
     let next = next.unwrap_or_else(|blocker| Next::blocked(&blocker));
