@@ -25,12 +25,12 @@ paths_of() { # STAGE
     chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar e2e/check-install e2e/demo *Dockerfile docs/examples docs/monitoring.md docs/runbooks" ;;
     interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/restore* operator/cli/src/data operator/cli/src/diff* operator/cli/src/ui* docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     previous_zookeeper) echo "$server_core server/src $harness e2e/tests/interop/*java_ensemble* e2e/tests/interop/*migration*" ;;
-    disks) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/disks*" ;;
-    s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/backup*" ;;
+    disks) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/storage/disks*" ;;
+    s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/storage/backup*" ;;
     azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
     bench) echo "$server_core server/src server/bench $harness" ;;
-    curator) echo "$server_core server/src server/relay server/proxy operator/cli/src/proxy* operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/curator* docs/moving/trial.md" ;;
-    abuse) echo "$server_core server/src $harness e2e/tests/interop/abuse.rs e2e/tests/interop/leases.rs server/tests/server/start/shards.rs" ;;
+    curator) echo "$server_core server/src server/relay server/proxy operator/cli/src/proxy* operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/clients/curator* docs/moving/trial.md" ;;
+    abuse) echo "$server_core server/src $harness e2e/tests/interop/faults/abuse.rs e2e/tests/interop/faults/leases.rs server/tests/server/start/shards.rs" ;;
     demo) echo "server/src server/relay server/proxy Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
     fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;
     cluster) echo "$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*" ;;

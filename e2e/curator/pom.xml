@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Curator's published tests and the JUnit launcher. e2e/tests/interop/curator.rs downloads them. -->
+<!-- Curator's published tests and the JUnit launcher. e2e/tests/interop/clients/curator.rs downloads them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>zab</groupId>

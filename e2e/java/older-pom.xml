@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- An older Apache ZooKeeper. e2e/tests/interop/older_zookeepers.rs fills in its version. -->
+<!-- An older Apache ZooKeeper. e2e/tests/interop/moving/older_zookeepers.rs fills in its version. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.zab</groupId>

@@ -1,5 +1,5 @@
 //! Keeper's extensions on a standalone server. The simulator checks their results under faults, and
-//! `e2e/tests/interop/clickhouse.rs` uses the real client.
+//! `e2e/tests/interop/clients/clickhouse.rs` uses the real client.
 
 use std::io::{Read as _, Write as _};
 

@@ -2,7 +2,7 @@
 //!
 //! A depth-first search tries each possible action in each state: a disk completes a write, a
 //! packet arrives, a leader proposes, a server crashes, and so on. It checks the [`properties`]
-//! after each action. `docs/guarantees.md` lists the bounds.
+//! after each action. `docs/internals/exhaustive-check.md` lists the bounds.
 //!
 //! The check is a unit test, so that its hooks and injected bugs can be under `cfg(test)`. A Cargo
 //! feature would reach the server's binary, because releases are built with `--workspace`.

@@ -1,4 +1,4 @@
-//! The archiver's metrics. `docs/server/backup-restore.md` lists them.
+//! The archiver's metrics. `docs/reference/archiver.md` lists them.
 
 use ::backup::archiver::{Operation, Status};
 use prometheus::{Gauge, IntCounter, IntCounterVec, Opts, Registry, TextEncoder};

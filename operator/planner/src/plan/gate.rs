@@ -9,8 +9,8 @@
 //! - *Up*: it serves clients and is in sync with the leader.
 //! - *Stopped*: it has a pod, and the kubelet reports that its container is not running. A server
 //!   that is not up need not be stopped. It may be loading its data, or be cut off.
-//! - *Settled*: it has been up for `spec.rollout.minReadySeconds`. In a rollout, and before a move to
-//!   another storage class, a server that keeps crashing must be up for longer: see
+//! - *Settled*: it has been up for `spec.rollout.minReadySeconds`. In a rollout, and before a move
+//!   to another storage class, a server that keeps crashing must be up for longer: see
 //!   [`settling_seconds`].
 //! - *Fenced*: it reports that it is fenced, or a directive fences it at its next start. It then
 //!   neither votes nor touches its volume.

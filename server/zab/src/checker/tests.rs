@@ -1,4 +1,4 @@
-//! Runs the search within the bounds that `docs/guarantees.md` lists, and tests the check itself.
+//! Runs the search within the bounds in `docs/internals/exhaustive-check.md`, and tests the check.
 
 use super::bounds::{Bounds, Budget, Elections};
 use super::history::History;
