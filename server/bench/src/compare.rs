@@ -40,7 +40,7 @@ const PAUSE_BETWEEN_RUNS: Duration = Duration::from_millis(100);
 /// The maximum number of repeats in a whole comparison. It bounds the duration on a busy machine.
 const REPEATS_MAX: usize = 2;
 
-/// The heap of the JVM that gets large values. Apache ZooKeeper keeps its last 500 writes in memory.
+/// The heap of the JVM for large values. Apache ZooKeeper keeps its last 500 writes in memory.
 const LARGE_VALUES_HEAP_MIB: u32 = 3 << 10;
 
 /// The parameters of a comparison.

@@ -51,7 +51,8 @@ pub struct Sizes {
     #[arg(long, default_value_t = 4_000)]
     watchers: u32,
     /// Comma-separated numbers of TLS clients that reconnect within a second.
-    #[arg(long, value_delimiter = ',', default_value = "2000,8000", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_delimiter = ',', default_value = "2000,8000")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     reconnecting: Vec<u32>,
     /// Number of znodes of the large tree. The small tree has a tenth of them.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u32).range(1..))]

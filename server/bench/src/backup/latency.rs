@@ -19,8 +19,8 @@ use crate::workload::{Pace, PathShape, Workload};
 /// spins before each request, so a higher rate would leave no CPU for the backup.
 pub(super) const LOAD: (&str, usize, u32) = ("90/10", 16, 2000);
 
-/// The command that compresses the snapshot of Apache ZooKeeper with gzip. It is in Debian's package
-/// `isal`, and takes a quarter of the CPU time of `pigz --fast` for a smaller file.
+/// The command that compresses the snapshot of Apache ZooKeeper with gzip. It is in Debian's
+/// package `isal`, and takes a quarter of the CPU time of `pigz --fast` for a smaller file.
 pub(super) const COMPRESSOR: [&str; 2] = ["igzip", "-1"];
 
 const JAVA_WARM_UP: Duration = Duration::from_secs(10);

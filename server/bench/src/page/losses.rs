@@ -48,7 +48,7 @@ impl Losses {
             )
         } else {
             format!(
-                "\n{place}, Apache ZooKeeper is ahead by more than the spread of the runs in:\n\n{}",
+                "\n{place}, Apache ZooKeeper is ahead by more than the spread in:\n\n{}",
                 list(&self.clear)
             )
         };
@@ -216,7 +216,7 @@ mod tests {
         losses.compare("apart".to_owned(), &[4.0, 5.0, 6.0], &[1.0, 2.0, 3.0]);
         expect![[r"
 
-            Here, Apache ZooKeeper is ahead by more than the spread of the runs in:
+            Here, Apache ZooKeeper is ahead by more than the spread in:
 
             - apart
 
