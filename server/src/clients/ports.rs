@@ -135,7 +135,14 @@ impl ClientPorts {
         secure: Option<&HostPort>,
     ) {
         let addresses = ClientAddresses::new(client, secure).usable_with(&self.secure.transport);
+        let takes_secure_port =
+            addresses.plain.is_some() && port(&addresses.plain) == port(&self.secure.address);
+        if takes_secure_port && addresses.secure != self.secure.address {
+            self.secure.rebind(acceptor, None).await;
+        }
         self.plain.rebind(acceptor, addresses.plain).await;
+        // The task of a closed listener must end before its port can be bound again.
+        tokio::task::yield_now().await;
         self.secure.rebind(acceptor, addresses.secure).await;
     }
 }
@@ -145,7 +152,6 @@ impl Port {
         if address == self.address {
             return;
         }
-        let port = |address: &Option<HostPort>| address.as_ref().map(|address| address.port);
         // On the same port, a wildcard address conflicts with any other.
         let closes_first = address.is_none() || port(&address) == port(&self.address);
         if closes_first {
@@ -191,6 +197,10 @@ impl Port {
             accepting.abort();
         }
     }
+}
+
+fn port(address: &Option<HostPort>) -> Option<u16> {
+    address.as_ref().map(|address| address.port)
 }
 
 async fn bind(address: Option<&HostPort>, backlog: u32) -> io::Result<Listener> {

@@ -181,7 +181,8 @@ keys! {
     HTTP_PORT = Key::number("metricsProvider.httpPort", (0, 65_535, "port, 0 = disabled"),
         Default::Number(7000),
         "The port of the HTTP endpoints `/metrics`, `/livez`, `/readyz` and `/status`. The default \
-         does not apply if `metricsProvider.httpsPort` is set. 0 closes that port too.");
+         does not apply if `metricsProvider.httpsPort` is set. 0 closes that port too, and -1 only \
+         this one.").on_underflow(OnUnderflow::UseMin);
     HTTP_HOST = Key::new("metricsProvider.httpHost", ValueType::Text(HOST),
         Default::Described("all addresses"),
         "The address on which the HTTP endpoints listen.");

@@ -336,12 +336,12 @@ fn http_port(
     tls: &TlsConfig,
     warnings: &mut Vec<String>,
 ) -> Result<Option<HttpPort>, Error> {
+    let port = settings.number(&keys::HTTP_PORT)? as u16;
     if let Some(https) = &tls.https
-        && (https.allows_plain || settings.get(&keys::HTTP_PORT).is_none())
+        && (https.address.port == port || settings.get(&keys::HTTP_PORT).is_none())
     {
         return Ok(None);
     }
-    let port = settings.number(&keys::HTTP_PORT)? as u16;
     let host = settings.host(&keys::HTTP_HOST, warnings);
     let address = HostPort { host, port };
     // Apache ZooKeeper serves metrics only if a provider is configured.

@@ -144,8 +144,10 @@ impl StartupMembers {
 /// stay with the standby.
 fn standby_members(files: &Members) -> Configuration {
     let mut servers = files.servers().clone();
-    let voters = servers.values_mut().filter(|it| it.membership == Membership::Voter);
-    voters.for_each(|voter| voter.client = None);
+    for voter in servers.values_mut().filter(|it| it.membership == Membership::Voter) {
+        voter.client = None;
+        voter.secure_client = None;
+    }
     let members = Members::new(Zxid::ZERO, servers, files.groups().clone());
     members.expect("the voters and groups are those of a valid list").configuration()
 }

@@ -227,7 +227,19 @@ impl Context {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        accept(self.current().server(client_auth), socket).await
+        accept(self.current().servers.get(client_auth), socket).await
+    }
+
+    /// Like [`Self::accept_with`], for an HTTP port. `server.trustStore` does not apply there.
+    ///
+    /// # Errors
+    ///
+    /// Returns why the handshake failed.
+    pub async fn accept_http<S>(&self, socket: S, client_auth: ClientAuth) -> io::Result<Stream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        accept(self.current().for_http.get(client_auth), socket).await
     }
 
     /// Like [`Self::accept`], for a peer that is a server too. It must present a certificate, but

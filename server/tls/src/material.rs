@@ -30,13 +30,31 @@ pub(crate) struct Material {
     pub(crate) trust: Arc<Trust>,
     /// Verifies the peers that connect to this side.
     pub(crate) client_trust: Arc<Trust>,
-    /// One for each [`ClientAuth`], because ports with different rules share the stores.
-    servers: [Arc<ServerConfig>; 3],
+    pub(crate) servers: ByClientAuth,
+    /// As in Apache ZooKeeper, the HTTP ports verify their clients with `trust`.
+    pub(crate) for_http: ByClientAuth,
     /// Requires a certificate, which may be one for servers only.
     pub(crate) for_servers: Arc<ServerConfig>,
     /// Also accepts the certificates of stored users.
     pub(crate) for_client_port: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
+}
+
+/// A configuration for each [`ClientAuth`], because ports with different rules share the stores.
+pub(crate) struct ByClientAuth {
+    need: Arc<ServerConfig>,
+    want: Arc<ServerConfig>,
+    none: Arc<ServerConfig>,
+}
+
+impl ByClientAuth {
+    pub(crate) fn get(&self, client_auth: ClientAuth) -> Arc<ServerConfig> {
+        Arc::clone(match client_auth {
+            ClientAuth::Need => &self.need,
+            ClientAuth::Want => &self.want,
+            ClientAuth::None => &self.none,
+        })
+    }
 }
 
 impl Material {
@@ -72,16 +90,25 @@ impl Material {
         }
         let key = identity.as_ref().map(|identity| identity.key.clone());
         let invalid = |error: rustls::Error| Error::new(error.to_string());
-        let server = |client_auth, usages, users| {
-            server_config(client_auth, usages, users, &client_trust, key.clone(), &versions)
+        let server = |trust, client_auth, usages, users| {
+            server_config(client_auth, usages, users, trust, key.clone(), &versions)
                 .map(Arc::new)
                 .map_err(invalid)
         };
-        let for_servers = server(ClientAuth::Need, &[Usage::Client, Usage::Server], None)?;
-        let for_client_port = server(settings.client_auth, &[Usage::Client], Some(users))?;
-        let server = |client_auth| server(client_auth, &[Usage::Client], None);
-        let servers =
-            [server(ClientAuth::Need)?, server(ClientAuth::Want)?, server(ClientAuth::None)?];
+        let for_servers =
+            server(&client_trust, ClientAuth::Need, &[Usage::Client, Usage::Server], None)?;
+        let for_client_port =
+            server(&client_trust, settings.client_auth, &[Usage::Client], Some(users))?;
+        let by_client_auth = |trust| {
+            let server = |client_auth| server(trust, client_auth, &[Usage::Client], None);
+            Ok::<_, Error>(ByClientAuth {
+                need: server(ClientAuth::Need)?,
+                want: server(ClientAuth::Want)?,
+                none: server(ClientAuth::None)?,
+            })
+        };
+        let servers = by_client_auth(&client_trust)?;
+        let for_http = by_client_auth(&trust)?;
         let key = client_identity.as_ref().map(|identity| identity.key.clone()).or(key);
         let client = Arc::new(client_config(settings, &trust, key, &versions).map_err(invalid)?);
         Ok(Self {
@@ -91,18 +118,10 @@ impl Material {
             trust,
             client_trust,
             servers,
+            for_http,
             for_servers,
             for_client_port,
             client,
-        })
-    }
-
-    pub(crate) fn server(&self, client_auth: ClientAuth) -> Arc<ServerConfig> {
-        let [need, want, none] = &self.servers;
-        Arc::clone(match client_auth {
-            ClientAuth::Need => need,
-            ClientAuth::Want => want,
-            ClientAuth::None => none,
         })
     }
 
@@ -115,7 +134,7 @@ impl Material {
         self.identity.iter().chain(&self.client_identity).map(|identity| &identity.certificate)
     }
 
-    /// Checks that a peer with the same trust stores accepts this side, as a server and as a client.
+    /// Checks that a peer with the same stores accepts this side, as a server and as a client.
     pub(crate) fn check_own_chain(&self, settings: &Settings, at: UnixTime) -> Result<(), Error> {
         let verify = |identity: Option<&Identity>, trust: &Trust, usage| {
             let chain = identity.and_then(|identity| identity.key.cert.split_first());

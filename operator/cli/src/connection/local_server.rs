@@ -112,8 +112,12 @@ impl Keys {
 
     /// Uses the server's own stores. Its certificate does not name the loopback address.
     fn tls(&self) -> Result<Tls> {
+        // A server with a separate trust store for clients may refuse its own certificate.
+        let has_separate_stores = self.get("ssl.server.trustStore.location").is_some()
+            && !self.is_true("zab.ignoreNewerTlsKeys");
+        let client_store = self.store("ssl.client.keyStore").filter(|_| has_separate_stores);
         let settings = Settings {
-            key_store: self.store("ssl.client.keyStore").or_else(|| self.store("ssl.keyStore")),
+            key_store: client_store.or_else(|| self.store("ssl.keyStore")),
             trust_store: self.store("ssl.trustStore"),
             client_auth: ClientAuth::None,
             hostname_verification: false,

@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn compatibility_page_has_the_current_ignored_keys() {
-        let begin = "<!-- BEGIN generated from server/src/config/unsupported_keys.rs -->\n";
+        let begin = "<!-- BEGIN generated from server/src/config/keys/unsupported_keys.rs -->\n";
         assert_page_has("compatibility.md", begin, &ignored_key_table());
     }
 }

@@ -22,7 +22,8 @@ pub(crate) const FURTHER_SUPERUSER: &str = "superUser.";
 keys! {
     SECURE_CLIENT_PORT = Key::number("secureClientPort", PORT, Default::Unset,
         "The port for client connections with TLS. If it equals the client port, that port \
-         accepts only TLS. Can instead be set after a second `;` in this server's `server.N` line.");
+         accepts only TLS. Can instead be set after a second `;` in this server's \
+         `server.N` line.");
     SECURE_CLIENT_PORT_ADDRESS = Key::new("secureClientPortAddress", ValueType::Text(HOST),
         Default::Described("all addresses"),
         "The address on which `secureClientPort` listens.");

@@ -56,7 +56,7 @@ pub struct TlsConfig {
 pub struct HttpsPort {
     /// `metricsProvider.httpHost` and `metricsProvider.httpsPort`.
     pub address: HostPort,
-    /// Whether `metricsProvider.httpPort` is the same port.
+    /// Whether `metricsProvider.httpPort` is the same port, and `zab.httpTls` does not require TLS.
     pub allows_plain: bool,
     /// The `metricsProvider.ssl.` keys.
     pub settings: tls::Settings,
@@ -193,8 +193,8 @@ impl TlsConfig {
             (&keys::ADMIN_PORT_UNIFICATION, admin == Some(TlsMode::Optional)),
         ];
         for key in NEWER_KEYS {
-            if let Some(setting) = settings.non_empty(key)
-                && !applies_newer_keys(settings)?
+            if !applies_newer_keys(settings)?
+                && let Some(setting) = settings.non_empty(key)
             {
                 let reason = format!("ignored, because {} is true", keys::IGNORE_NEWER_TLS.name);
                 warnings.push(setting.error(key.name, &reason).to_string());
@@ -366,7 +366,8 @@ fn https_port(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<
         return Ok(None);
     }
     let plain_port = settings.number_given(&HTTP_PORT)?;
-    if plain_port == Some(0) {
+    let is_negative = settings.get(&HTTP_PORT).is_some_and(|port| port.value.starts_with('-'));
+    if plain_port == Some(0) && !is_negative {
         let reason = "ignored, because metricsProvider.httpPort is 0. Remove that key to serve \
                       only HTTPS";
         warnings.push(setting.error(key.name, reason).to_string());
@@ -377,7 +378,7 @@ fn https_port(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<
     };
     Ok(Some(HttpsPort {
         address: HostPort { host: settings.host(&HTTP_HOST, warnings), port: port as u16 },
-        allows_plain: plain_port == Some(port),
+        allows_plain: plain_port == Some(port) && http_mode(settings)? != TlsMode::Required,
         settings: https_settings(settings)?,
     }))
 }

@@ -89,7 +89,7 @@ async fn secure(
     if https.allows_plain && socket.peek_transport().await? == Transport::Plain {
         return Ok(Stream::Plain(socket));
     }
-    thread.run(async move { https.context.accept_with(socket, https.client_auth).await }).await
+    thread.run(async move { https.context.accept_http(socket, https.client_auth).await }).await
 }
 
 fn log_failure(error: &io::Error, address: SocketAddr) {

@@ -22,12 +22,13 @@ pub(super) const OWN: &[Group] = &[
 pub(super) const ZOOKEEPER: &[Group] = &[
     ("Data and sessions", zookeeper_clients::DATA),
     ("Clients", zookeeper_clients::CLIENTS),
-    ("Operations", zookeeper_operations::OPERATIONS),
     ("TLS and authentication", zookeeper_clients::SECURITY),
     ("Elections and learners", zookeeper_replication::ENSEMBLE),
     ("Proposals and commits", zookeeper_replication::BROADCAST),
     ("Log and snapshots", zookeeper_replication::STORAGE),
     ("Uptime and files", zookeeper_clients::PROCESS),
+    // These come last, because agents read only the start of `mntr`.
+    ("Operations", zookeeper_operations::OPERATIONS),
 ];
 
 /// Returns all metrics of `groups`.

@@ -64,6 +64,20 @@ fn https_port_is_refused_without_its_stores_unless_it_is_turned_off() {
 }
 
 #[test]
+fn https_port_takes_no_plaintext_if_tls_is_required_or_the_http_port_is_minus_one() {
+    let https = "metricsProvider.httpsPort=7\nmetricsProvider.ssl.keyStore.location=/k\n\
+                 metricsProvider.ssl.need.client.auth=false";
+    for lines in [
+        "metricsProvider.httpPort=-1",
+        "metricsProvider.httpPort=7\nzab.httpTls=required\nssl.keyStore.location=/k",
+    ] {
+        let process = load(&format!("{https}\n{lines}"), "").unwrap().process;
+        assert_eq!(process.http, None, "{lines}");
+        assert!(!process.tls.https.unwrap().allows_plain, "{lines}");
+    }
+}
+
+#[test]
 fn revocation_flag_of_java_causes_a_warning_with_tls() {
     let flag = "-Dcom.sun.net.ssl.checkRevocation=true";
     let warnings = |lines| load(lines, flag).unwrap().warnings.concat();
@@ -127,6 +141,34 @@ fn get_over_tls(fixture: &Fixture, address: &str, identity: Option<&Identity>) -
     let _ = stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n");
     let _ = stream.read_to_string(&mut response);
     response
+}
+
+#[test]
+fn admin_server_trusts_the_quorum_trust_store_and_not_that_of_connecting_members() {
+    let fixture = Fixture::new();
+    let members = Authority::new("CA of members");
+    members.write_trust_store(fixture.path("members.pem"));
+    let mut lines = format!(
+        "{}admin.enableServer=true\nadmin.serverPort={}\nadmin.forceHttps=true\n\
+         admin.needClientAuth=true\n",
+        standalone(1),
+        http_port(2)
+    );
+    let stores = [
+        ("keyStore", "key.pem"),
+        ("trustStore", "trust.pem"),
+        ("server.trustStore", "members.pem"),
+    ];
+    lines.extend(stores.map(|(store, file)| {
+        format!("ssl.quorum.{store}.location={}\n", fixture.path(file).display())
+    }));
+    let server = fixture.start(None, &lines);
+    server.wait_for_line(&["the AdminServer is listening"]);
+    let get = |authority: &Authority| {
+        get_over_tls(&fixture, &http_address(2), Some(&authority.issue("CN=admin", &[])))
+    };
+    assert!(get(&fixture.authority).starts_with("HTTP/"));
+    assert_eq!(get(&members), "");
 }
 
 #[test]

@@ -144,6 +144,20 @@ fn reconfiguration_opens_and_closes_the_ports_of_a_member_line() {
 }
 
 #[test]
+fn reconfiguration_swaps_the_ports_for_plaintext_and_tls() {
+    let fixture = Fixture::new();
+    let line = |plain: &str, secure: &str| format!("server.1={};{plain};{secure}", peer_address(1));
+    let server = fixture.start(Some(1), &format!("{ONE_MEMBER}{}\n", line(&plain(), &secure())));
+    block_on(async {
+        let admin = connect(&plain(), Options::new()).await.unwrap();
+        replace_line(&admin, &line(&secure(), &plain())).await;
+    });
+    server.wait_for_line(&[&format!("from=none to={}", plain())]);
+    assert_eq!(exchange(&secure(), "ruok").as_deref(), Some("imok"));
+    assert_eq!(fixture.word(&plain(), "ruok"), "imok");
+}
+
+#[test]
 fn tls_port_of_a_new_member_line_stays_closed_on_a_server_without_tls() {
     let fixture = Fixture::new();
     let line = format!("server.1={};{}", peer_address(1), plain());

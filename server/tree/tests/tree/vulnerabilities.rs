@@ -8,13 +8,15 @@ use crate::support::{Server, dump, replay, snapshot};
 
 /// Checks that the log and a snapshot of `server` both reproduce its tree.
 fn assert_restarts(server: &mut Server) {
-    let expected = dump(&server.tree);
     let mut reader = TreeReader::new(5);
     reader.feed(&snapshot(&server.tree)).unwrap();
-    assert!(dump(&reader.finish(server.tree.last_zxid()).unwrap()) == expected);
+    // A load counts the usage of each quota again, so the text of a stats znode may change.
+    let loaded = reader.finish(server.tree.last_zxid()).unwrap();
+    assert_eq!(loaded.digest(), server.tree.digest());
+    assert_eq!(loaded.node_count(), server.tree.node_count());
     let mut replayed = DataTree::new(5);
     replay(&mut replayed, &server.history);
-    assert!(dump(&replayed) == expected);
+    assert!(dump(&replayed) == dump(&server.tree));
 }
 
 /// The stack has less than 100 bytes for each level, so any recursion would overflow it.
@@ -67,11 +69,11 @@ fn write_is_checked_against_an_uncommitted_acl_cve_2026_100235() {
     let mut server = Server::default();
     run(&mut server, &["session", "create /a", "create /a/child"]);
     let commands = [
-        "setacl /a world:anyone:r",
+        "setacl /a acl=world:anyone:r",
         "set /a x",
         "create /a/b",
         "delete /a/child",
-        "setacl /a world:anyone:rcwda",
+        "setacl /a acl=world:anyone:rcwda",
     ];
     let refused = TxnResult::Error { code: ErrorCode::NoAuth.code() };
     assert_eq!(run(&mut server, &commands)[1..], [(); 4].map(|()| refused.clone()));

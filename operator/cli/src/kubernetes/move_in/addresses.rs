@@ -35,7 +35,7 @@ impl<'a> Addresses<'a> {
             lost: Vec::new(),
             secure: Vec::new(),
         };
-        let secure_port = source.first().get("secureClientPort").and_then(|it| it.parse().ok());
+        let secure_port = source.first().secure_port().map(u64::from);
         let is_secure = |port: &&Value| {
             secure_port.is_some() && source.port_number(&port["targetPort"]) == secure_port
         };

@@ -79,11 +79,18 @@ impl Server {
 
     /// Returns the plaintext client port, which may be only in the server's own member line.
     pub(super) fn client_port(&self) -> Option<u16> {
-        let in_line = || {
-            let line = self.get(&format!("server.{}", self.id.as_ref()?))?;
-            Some(Member::parse(line).ok()?.client?.port)
-        };
+        let in_line = || Some(self.own_member()?.client?.port);
         self.get("clientPort").and_then(|port| port.parse().ok()).or_else(in_line)
+    }
+
+    /// Returns the port for clients with TLS, which may be only in that line too.
+    pub(super) fn secure_port(&self) -> Option<u16> {
+        let in_line = || Some(self.own_member()?.secure_client?.port);
+        self.get("secureClientPort").and_then(|port| port.parse().ok()).or_else(in_line)
+    }
+
+    fn own_member(&self) -> Option<Member> {
+        Member::parse(self.get(&format!("server.{}", self.id.as_ref()?))?).ok()
     }
 
     /// Returns the server in `container`, if one runs there. `run` runs a script with arguments.

@@ -119,7 +119,7 @@ impl Writer<'_> {
 
     /// A redirected TLS port would also admit plaintext clients, so the steps leave it alone.
     fn move_secure_clients(&self) -> Option<Step> {
-        let port = self.source.first().get("secureClientPort")?;
+        let port = self.source.first().secure_port()?;
         let ports = match self.addresses.secure.join(", ") {
             none if none.is_empty() => format!("port {port} of the pods"),
             services => services,
@@ -264,7 +264,9 @@ impl Writer<'_> {
                 source.pods()[0],
             ))
         );
-        if members(source.first()).is_ok_and(|all| all.values().any(|it| it.client.is_some())) {
+        if members(source.first())
+            .is_ok_and(|all| all.values().any(|member| member.client_addresses().count() > 0))
+        {
             text += "\n- Restart the applications that use Curator now. The source's server.N \
                      lines have client ports, so Curator has replaced its address with the \
                      source's pods.";
