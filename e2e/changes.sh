@@ -94,8 +94,9 @@ affected_tests() {
   changed=$(changed_files units) || { echo "all()" && return; }
   for file in $changed; do
     package=$(package_with "$file")
-    # The command's other tests are left out while only its module `kubernetes` uses the planner.
-    if [[ $package = zab-planner ]] && ! git grep -q --untracked planner:: -- operator/cli ':!operator/cli/src/kubernetes*'; then
+    # Outside its module `kubernetes`, the command uses only `planner::users`. Its other tests are left out while that holds.
+    if [[ $package = zab-planner && $file != */src/users* ]] &&
+      ! git grep -q --untracked -e planner:: --and --not -e planner::users -- operator/cli ':!operator/cli/src/kubernetes*'; then
       filter+=" | (rdeps($package) - (package(zab-cli) - test(/^kubernetes::/)))"
     elif [[ -n $package ]]; then
       filter+=" | rdeps($package)"

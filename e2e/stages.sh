@@ -280,6 +280,8 @@ stage_integrations_vet() { # go vet for the programs of the stage integrations, 
   go_for_integrations vet
 }
 stage_lints() { # clippy, with warnings as errors
+  # Cargo locks its directory, so clippy needs one of its own to run beside the compiler.
+  export CARGO_TARGET_DIR=$target/lints
   # With this variable, the build script of libFuzzer compiles no C++.
   export CUSTOM_LIBFUZZER_PATH=$target/libfuzzer.a
   [[ -e $CUSTOM_LIBFUZZER_PATH ]] || { mkdir -p "$target" && touch "$CUSTOM_LIBFUZZER_PATH"; }

@@ -1,5 +1,7 @@
 //! Tests the CRDs: their CEL rules, evaluated as the API server does, and the generated files.
 
+use std::sync::LazyLock;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube_cel::Validator;
 use planner::crd::spec::OWNED_CONFIG_KEYS;
@@ -22,7 +24,8 @@ fn cluster(name: &str, spec: Value) -> Value {
 }
 
 fn check(new: &Value, old: Option<&Value>) -> Result<(), String> {
-    check_by(&definition(), new, old)
+    static DEFINITION: LazyLock<CustomResourceDefinition> = LazyLock::new(definition);
+    check_by(&DEFINITION, new, old)
 }
 
 fn check_by(
