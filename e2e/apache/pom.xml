@@ -46,5 +46,10 @@
       <artifactId>bcpkix-jdk18on</artifactId>
       <version>1.78</version>
     </dependency>
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-tcnative-boringssl-static</artifactId>
+      <version>2.0.81.Final</version>
+    </dependency>
   </dependencies>
 </project>
