@@ -20,7 +20,7 @@ pub(super) enum Report {
 
 /// Each command's name, its usage, its options, and the number of arguments that it requires. An
 /// option that ends with a colon takes a value.
-const COMMANDS: [(&str, &str, &str, usize); 28] = [
+const COMMANDS: [(&str, &str, &str, usize); 29] = [
     (
         "addWatch",
         "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is \
@@ -36,6 +36,7 @@ const COMMANDS: [(&str, &str, &str, usize); 28] = [
     ("delete", "[-v version] path", "v:", 1),
     ("deleteall", "path [-b batch size]", "b:", 1),
     ("delquota", "[-n|-b|-N|-B] path", "n b N B", 1),
+    ("exit", "", "", 0),
     (
         "get",
         "[-s] [-w] [-b] [-x] path\n -b   Output data in base64 format\n -s   Print znode stats \

@@ -108,10 +108,7 @@ fn standalone_server_matches_apache_zookeeper() {
     }
     for request in ["GET /commands", "GET /commands/", "POST /commands"] {
         let [java, zab] = [java, zab].map(|it| send(it.admin_address().unwrap(), request, "", &[]));
-        // Only ZooKeeper's development branch has this command.
-        let added = "<a href=\"/commands/shed_connections\">shed_connections</a>\n<br/>\n";
-        let list = zab.text().replace(added, "");
-        assert_eq!((zab.status, &*list), (java.status, java.text()), "{request}");
+        assert_eq!((zab.status, zab.text()), (java.status, java.text()), "{request}");
     }
     for request in ["GET /other", "GET /commandsruok", "POST /commands/ruok", "PUT /commands/ruok"]
     {
