@@ -105,7 +105,7 @@ fn method(results: &Results) -> String {
          client workloads, and for reconnecting. The commit processor exists only in an ensemble.\n\
          - **Data:** znodes have one parent, paths of 16 bytes and values of 100 bytes, unless \
          a section says otherwise.\n\
-         - **Figures:** each is the median of repeated runs, three by default, with the range in \
+         - **Figures:** each is the median of repeated runs, with the range in \
          parentheses. A dash means not measured. A kB is 1,000 bytes.\n",
         machine.hardware(),
         machine.java,

@@ -119,11 +119,14 @@ pub(super) fn reconnect(results: &Results) -> String {
          Thousands of clients resume their sessions on a standalone server, as they do when \
          another server has failed. Their first attempts are spread over one second. The server \
          has one CPU, and all clients share another, which can limit them.\n{}\n\
-         - **Handshake:** TLS 1.3 with P-256 certificates on both sides. A client waits {} ms \
-         before it answers the server's part. Apache ZooKeeper is tuned and uses BoringSSL.\n\
+         - **Handshake:** TLS 1.3 with P-384 certificates on both sides, which take much more CPU \
+         time than P-256. A client waits {} ms before it answers the server's part. Apache \
+         ZooKeeper is tuned and uses BoringSSL.\n\
          - **Closed connections:** a client whose connection is closed waits up to a second, and \
          tries again. It never gives up an open connection. zab-server closes the oldest \
-         connection when [too many](reference/limits.md#connections-and-sessions) have no session yet.\n\
+         connection when [too many](reference/limits.md#connections-and-sessions) have no \
+         session yet. If clients arrive faster than it completes handshakes, it therefore closes \
+         connections on which it has already worked, and few clients get through.\n\
          - **Left out:** the clients that have no session after {} s, when a trial ends.\n",
         table(
             "Clients | Server | Time until the last has its session | Left out | Closed connections | CPU time per client",
