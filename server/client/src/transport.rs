@@ -7,6 +7,7 @@ use std::{fmt, io};
 
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -17,7 +18,9 @@ use tokio_rustls::TlsConnector;
 
 #[expect(deprecated, reason = "ring lacks only the post-quantum key exchanges")]
 pub(crate) fn ring_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    // A client's first group decides. rustls starts with P-384, which takes far more CPU time.
+    let kx_groups = vec![X25519, SECP256R1, SECP384R1];
+    CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }
 
 /// The TLS settings of a client. Cheap to clone.
@@ -194,4 +197,12 @@ pub(crate) fn describe(error: &io::Error) -> String {
 /// Whether `error` comes from the TLS protocol, and not from the network.
 pub(crate) fn is_tls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn cheapest_key_exchange_is_offered_first() {
+        assert_eq!(super::ring_provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+    }
 }

@@ -5,7 +5,8 @@
 use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::signature::hazmat::PrehashVerifier as _;
 use ring::digest::{self, SHA256, SHA384, SHA512};
-use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
     alg_id,
@@ -34,8 +35,10 @@ static OTHERS: Algorithms = &[
 /// Returns the cryptography of ring, which all TLS connections use.
 #[must_use]
 #[expect(deprecated, reason = "ring lacks only the post-quantum key exchanges")]
-pub fn ring_provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::ring::default_provider()
+pub fn ring_provider() -> CryptoProvider {
+    // A client's first group decides. rustls starts with P-384, which takes far more CPU time.
+    let kx_groups = vec![X25519, SECP256R1, SECP384R1];
+    CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }
 
 /// The algorithms of ring and of this module.

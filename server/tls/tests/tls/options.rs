@@ -39,6 +39,14 @@ fn client_auth_decides_about_missing_and_untrusted_certificates() {
 }
 
 #[test]
+fn cheapest_key_exchange_is_offered_first() {
+    use tls::rustls::NamedGroup::{X25519, secp256r1, secp384r1};
+    let config = with("", "").unwrap().client_config();
+    let groups = Vec::from_iter(config.crypto_provider().kx_groups.iter().map(|it| it.name()));
+    assert_eq!(groups, [X25519, secp256r1, secp384r1]);
+}
+
+#[test]
 fn sides_must_share_a_protocol_and_a_cipher_suite() {
     let shares = |one: (&str, &str), other: (&str, &str)| {
         let (client, server) = (with(one.0, one.1).unwrap(), with(other.0, other.1).unwrap());
