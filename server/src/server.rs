@@ -487,7 +487,8 @@ fn acceptor(
         ProcessStats::read().open_files_max,
         config.process.io_shards,
     );
-    let slots = ConnectionSlots::new(config.process.client_connections_per_address_max, total_max);
+    let per_address_max = config.process.client_connections_per_address_max;
+    let slots = ConnectionSlots::new(per_address_max, total_max, config.process.memory.limit.bytes);
     let (gate, inboxes, rejected) = (AcceptGate::open(), Rc::new(inboxes), monitor.rejected());
     Acceptor { gate, slots, inboxes, four_letter, rejected }
 }

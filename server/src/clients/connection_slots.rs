@@ -8,10 +8,18 @@ use parking_lot::Mutex;
 
 use crate::network::handshake_slots::HandshakeSlots;
 
-/// The most connections that may be waiting to send their handshake. Real clients send it
-/// immediately, so few are in this state. The cap keeps idle connections from using up all
-/// connection slots, even if they come from many IPs.
-const HANDSHAKE_SLOTS_MAX: usize = 512;
+/// The server's memory for each connection that may be in its handshake. A peer can make an
+/// unfinished TLS handshake hold about a sixth of this.
+const MEMORY_PER_HANDSHAKE: usize = 512 << 10;
+
+/// The bounds of the number of connections that may be in their handshake.
+///
+/// When thousands of clients reconnect, the server starts several thousand TLS handshakes per
+/// second, and a busy client needs a few hundred milliseconds to answer. With too few slots, the
+/// server would close each connection before its answer arrives. The upper bound keeps the search
+/// for the connection to close short.
+const HANDSHAKE_SLOTS_MIN: usize = 512;
+const HANDSHAKE_SLOTS_MAX: usize = 4_096;
 
 /// Counts the open connections, in total and per IP. It is shared between threads.
 #[derive(Debug)]
@@ -42,11 +50,12 @@ pub(super) enum LimitReached {
 }
 
 impl ConnectionSlots {
-    /// Creates the counters. A limit of 0 means unlimited.
+    /// Creates the counters of a server with `memory_bytes`. A limit of 0 means unlimited.
     #[must_use]
-    pub fn new(per_address_max: usize, total_max: usize) -> Arc<Self> {
+    pub fn new(per_address_max: usize, total_max: usize, memory_bytes: usize) -> Arc<Self> {
         let half = if total_max == 0 { usize::MAX } else { total_max.div_ceil(2) };
-        let handshakes_max = half.min(HANDSHAKE_SLOTS_MAX);
+        let affordable = memory_bytes / MEMORY_PER_HANDSHAKE;
+        let handshakes_max = affordable.clamp(HANDSHAKE_SLOTS_MIN, HANDSHAKE_SLOTS_MAX).min(half);
         let handshakes = HandshakeSlots::new(handshakes_max, handshakes_max);
         let (open, proxies) = Default::default();
         Arc::new(Self { per_address_max, total_max, open, proxies, handshakes })
@@ -107,6 +116,35 @@ impl Drop for ConnectionSlot {
             if *count == 0 {
                 per_address.remove(&self.address.ip());
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn handshakes_are_limited_by_the_memory_and_by_half_of_the_connections() {
+        for (memory_mib, total_max, expected) in [
+            (64, 0, 512),
+            (256, 0, 512),
+            (1_024, 0, 2_048),
+            (65_536, 0, 4_096),
+            (64, 100, 50),
+            (65_536, 768, 384),
+            (65_536, 3_000, 1_500),
+        ] {
+            let slots = ConnectionSlots::new(0, total_max, memory_mib << 20);
+            let admit = || slots.handshakes.admit([10, 0, 0, 1].into());
+            let mut context = Context::from_waker(Waker::noop());
+            let mut oldest = admit();
+            let _others = Vec::from_iter((1..expected).map(|_| admit()));
+            assert!(oldest.poll_evicted(&mut context).is_pending(), "{memory_mib} {total_max}");
+            let _one_more = admit();
+            assert!(oldest.poll_evicted(&mut context).is_ready(), "{memory_mib} {total_max}");
         }
     }
 }

@@ -263,7 +263,7 @@ mod tests {
         let (shard, _handovers) = unbounded_channel();
         let acceptor = Acceptor::<CoreQueue> {
             gate: AcceptGate::open(),
-            slots: ConnectionSlots::new(0, 0),
+            slots: ConnectionSlots::new(0, 0, 0),
             inboxes: Rc::new(vec![(ShardInbox::Remote(shard), std::sync::Arc::default())]),
             four_letter: crate::clients::listener::FourLetterHandler {
                 recognises: |_| true,

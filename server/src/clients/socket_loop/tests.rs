@@ -89,7 +89,7 @@ async fn connected(shard: &Shard, slots: &HandshakeSlots) -> (TcpStream, Serving
         user: None,
         is_secure_port: false,
     };
-    let serving = Serving(ConnectionSlots::new(0, 0));
+    let serving = Serving(ConnectionSlots::new(0, 0, 0));
     let (stream, slot) = (stream.into_std().unwrap(), serving.0.acquire(address).unwrap());
     shard.1.open(Handover { stream, tls: None, arrival, slot });
     (client, serving)
