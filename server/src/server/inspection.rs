@@ -84,10 +84,17 @@ pub fn ask(
     let secure = ports.secure_client.as_ref().filter(|it| [0, it.port].contains(&plain.port));
     let address = secure.unwrap_or(plain);
     let host = if address.is_wildcard() { "localhost" } else { &address.host };
-    let socket = TcpStream::connect((host, address.port))
-        .with_context(|| format!("failed to connect to {address}"))?;
+    let connect = || {
+        TcpStream::connect((host, address.port))
+            .with_context(|| format!("failed to connect to {address}"))
+    };
     let tls = ports.client.as_ref().filter(|_| secure.is_some());
-    let line = send(word, socket, tls).and_then(|response| {
+    let mut response = send(word, connect()?, tls, ports.status_key_store.clone());
+    // That store may be meant for another program, and the server may accept its own certificate.
+    if response.is_err() && tls.is_some() && ports.status_key_store.is_some() {
+        response = send(word, connect()?, tls, None).or(response);
+    }
+    let line = response.and_then(|response| {
         let line = response.lines().find(|line| line.starts_with(start));
         line.map(str::to_owned).with_context(|| format!("it answered {:?}", response.trim()))
     });
@@ -100,8 +107,14 @@ fn adopt(config: &mut Config, environment: &BTreeMap<String, String>) -> Result<
     Ok(id)
 }
 
-/// Sends `word`. With TLS, it presents and trusts the server's own certificate.
-fn send(word: &str, socket: TcpStream, tls: Option<&tls::Settings>) -> Result<String> {
+/// Sends `word`. With TLS, it trusts the server's own certificate, and presents that unless it has
+/// a `client_key_store`.
+fn send(
+    word: &str,
+    socket: TcpStream,
+    tls: Option<&tls::Settings>,
+    client_key_store: Option<tls::Store>,
+) -> Result<String> {
     fn exchange(word: &str, mut stream: impl Read + Write) -> Result<String> {
         let mut response = String::new();
         stream.write_all(word.as_bytes())?;
@@ -111,7 +124,12 @@ fn send(word: &str, socket: TcpStream, tls: Option<&tls::Settings>) -> Result<St
     socket.set_read_timeout(Some(TIMEOUT))?;
     let Some(settings) = tls else { return exchange(word, socket) };
     let trust_store = settings.key_store.clone();
-    let settings = tls::Settings { hostname_verification: false, trust_store, ..settings.clone() };
+    let settings = tls::Settings {
+        hostname_verification: false,
+        trust_store,
+        client_key_store,
+        ..settings.clone()
+    };
     let client = tls::Context::load_as_client(&settings)?.client_config();
     exchange(
         word,

@@ -79,6 +79,24 @@ keys! {
         FILE, Default::Unset,
         "A file with that password. It overrides `ssl.server.trustStore.password`.")
         .property("zookeeper.ssl.server.trustStore.passwordPath");
+    STATUS_KEY = Key::new("ssl.client.keyStore.location", STORE,
+        Default::Unset,
+        "The file with the private key and the certificate chain that `zkServer.sh status` \
+         presents to a server without a plaintext port. Without it, the script uses \
+         `ssl.keyStore.location`.")
+        .property("zookeeper.ssl.client.keyStore.location");
+    STATUS_KEY_TYPE = Key::new("ssl.client.keyStore.type", STORE_TYPE,
+        Default::Described("detected"),
+        "The format of `ssl.client.keyStore.location`.")
+        .property("zookeeper.ssl.client.keyStore.type");
+    STATUS_KEY_PASSWORD = Key::new("ssl.client.keyStore.password", PASSWORD,
+        Default::Unset,
+        "The password of `ssl.client.keyStore.location`.")
+        .property("zookeeper.ssl.client.keyStore.password");
+    STATUS_KEY_PASSWORD_PATH = Key::new("ssl.client.keyStore.passwordPath", FILE,
+        Default::Unset,
+        "A file with that password. It overrides `ssl.client.keyStore.password`.")
+        .property("zookeeper.ssl.client.keyStore.passwordPath");
     CLIENT_CLIENT_AUTH = Key::new("ssl.clientAuth", ValueType::Text("need, want or none"),
         Default::Text("need"),
         "Whether the connecting side must present a certificate on the client ports.")

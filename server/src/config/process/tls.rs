@@ -31,6 +31,8 @@ pub struct TlsConfig {
     pub client: Option<tls::Settings>,
     /// The `ssl.quorum.` keys, if a port uses them.
     pub quorum: Option<tls::Settings>,
+    /// `ssl.client.keyStore`, which only the commands that ask the running server use.
+    pub status_key_store: Option<Store>,
     /// Whether a client port uses TLS, or may do so after a reconfiguration.
     pub serves_clients: bool,
     /// `secureClientPort` and `secureClientPortAddress`, or the address after the second `;` in
@@ -139,6 +141,13 @@ static QUORUM: PrefixKeys = PrefixKeys {
     cipher_suites: &keys::QUORUM_CIPHER_SUITES,
 };
 
+static STATUS_KEY_STORE: [&Key; 4] = [
+    &keys::STATUS_KEY,
+    &keys::STATUS_KEY_TYPE,
+    &keys::STATUS_KEY_PASSWORD,
+    &keys::STATUS_KEY_PASSWORD_PATH,
+];
+
 const NO_REVOCATION: &str = "revocation lists are not supported, so use short-lived certificates";
 
 /// The keys below either prefix that ask for a check that the server cannot make. Each has its
@@ -203,6 +212,7 @@ impl TlsConfig {
         Ok(Self {
             client: CLIENT.interpret(settings, &client_users, warnings)?,
             quorum: QUORUM.interpret(settings, &quorum_users, warnings)?,
+            status_key_store: store(settings, STATUS_KEY_STORE),
             serves_clients: has_secure_port || client_port_unification,
             secure_client,
             client_port_unification,

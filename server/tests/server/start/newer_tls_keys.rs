@@ -11,7 +11,9 @@ use super::harness::{
     WAIT_TIMEOUT, block_on, client_address, exchange, http_address, http_get, http_port,
     member_line, standalone,
 };
-use super::tls_fixture::{Fixture, assert_refused, both_ports, connect_tls, identities, secure};
+use super::tls_fixture::{
+    Fixture, assert_refused, both_ports, connect_tls, identities, secure, secure_port,
+};
 
 fn load(lines: &str, flags: &str) -> Result<Config, Error> {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -98,6 +100,38 @@ fn server_trust_store_replaces_the_trust_store_for_clients() {
         assert_eq!(identities(&client).await, ["x509:CN=app"]);
         assert_refused(fixture.certified("CN=app"), "received fatal alert").await;
     });
+}
+
+#[test]
+fn status_presents_the_client_key_store_or_else_the_certificate_of_the_server() {
+    for (is_for_servers_only, client_store, succeeds) in [
+        (true, "trusted.pem", true),
+        (true, "untrusted.pem", false),
+        (true, "", false),
+        (false, "trusted.pem", true),
+        (false, "untrusted.pem", true),
+        (false, "missing.pem", true),
+        (false, "", true),
+    ] {
+        let fixture = Fixture::new();
+        fixture.authority.issue("CN=admin", &[]).write_key_store(fixture.path("trusted.pem"));
+        let untrusted = Authority::new("Other").issue("CN=admin", &[]);
+        untrusted.write_key_store(fixture.path("untrusted.pem"));
+        if is_for_servers_only {
+            let identity = fixture.authority.issue_for_server("CN=server", &["127.0.0.1"]);
+            identity.write_key_store(fixture.path("key.pem"));
+        }
+        let mut lines = secure_port();
+        if !client_store.is_empty() {
+            let store = fixture.path(client_store);
+            lines = format!("{lines}ssl.client.keyStore.location={}\n", store.display());
+        }
+        let _server = fixture.serve(&lines);
+        let mut status = std::process::Command::new(env!("CARGO_BIN_EXE_zab-server"));
+        let output = status.arg("--ruok").arg(fixture.path("0.cfg")).output().unwrap();
+        let row = (is_for_servers_only, client_store);
+        assert_eq!(output.status.success(), succeeds, "{row:?}: {output:?}");
+    }
 }
 
 /// Each certificate is trusted for only one direction, so the members need all four stores.
