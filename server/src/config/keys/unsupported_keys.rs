@@ -143,6 +143,7 @@ pub(super) const IGNORED: &[UnsupportedKey] = &[
          endpoints",
     ),
     unsupported("metricsProvider.exportJvmInfo", &["false"], NO_JVM),
+    unsupported("metricsProvider.ssl.", &["false"], NO_SUCH_TLS_KEY),
     unsupported("multiAddress.", &["false"], "the addresses of a server are always tried in order"),
     unsupported("netty.", &[], ZOOKEEPER_INTERNAL),
     unsupported("nio.", &[], ZOOKEEPER_INTERNAL),
