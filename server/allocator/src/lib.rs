@@ -7,7 +7,8 @@
 //! By default, mimalloc purges all free memory once a second, on whichever thread allocates at that
 //! moment. After many clients disconnect, a purge stalls the core for 40 to 70 ms. mimalloc has no
 //! safe API for moving the purge to another thread, so this is the only package with `unsafe` code:
-//! two calls that take no pointer.
+//! three calls that take no pointer. The third is for the archiver, which uses the C library's
+//! allocator.
 
 use std::ffi::c_long;
 use std::io;
@@ -42,4 +43,17 @@ pub fn purge() {
     drop(std::hint::black_box(Box::new(0_u8)));
     // SAFETY: `mi_collect` touches only free memory, and any thread may call it.
     unsafe { mi_collect(true) }
+}
+
+/// Makes glibc return each large block to the operating system when it is freed.
+///
+/// By default, glibc stops doing so once a large block has been freed, and serves blocks of up to
+/// 32 MiB from its heaps. Small objects between them then keep those heaps from shrinking.
+pub fn return_large_blocks() {
+    // SAFETY: `mallopt` only sets an option, under the allocator's lock. The value is glibc's
+    // initial threshold, which stays fixed once it has been set.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10);
+    }
 }

@@ -47,6 +47,8 @@ fn interval(text: &str) -> Result<Duration> {
 
 impl Run {
     pub(super) fn run(&self, invocation: &Invocation<'_>) -> Result<()> {
+        // Log segments have up to 16 MiB, and their sizes vary.
+        allocator::return_large_blocks();
         let settings = Settings {
             store: self.store.options(),
             naming: self.labels.naming(&self.store),

@@ -36,6 +36,26 @@ fn archiver_resumes_after_a_kill_and_stores_its_buffer_on_sigterm() {
 }
 
 #[test]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn archiver_returns_the_memory_of_large_segments() {
+    let (server, store) = (voter(""), Store::new());
+    let value = store.path("value");
+    std::fs::write(&value, vec![b'x'; 900_000]).unwrap();
+    let archiver = store.archiver(&server, &["--interval=1s"]);
+    archiver.catch_up();
+    let before_kib = archiver.memory_kib();
+    for _burst in 0..3 {
+        for _ in 0..12 {
+            server.run(&["set", "/", "--file", value.to_str().unwrap()]).success();
+        }
+        archiver.catch_up();
+    }
+    // The archiver keeps the last transaction, and the buffers in which it arrived.
+    let grown_kib = archiver.memory_kib().saturating_sub(before_kib);
+    assert!(grown_kib < 8 << 10, "{grown_kib} KiB");
+}
+
+#[test]
 fn history_finds_in_the_archive_what_no_log_has() {
     let (server, store) = (voter(""), Store::new());
     let archiver = store.archiver(&server, &[FAST]);

@@ -146,6 +146,15 @@ impl Archiver {
         self.process.log()
     }
 
+    /// Returns the resident memory that does not belong to a file.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    pub(super) fn memory_kib(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()));
+        let status = status.expect("the archiver runs");
+        let field = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+        field.and_then(|it| it.split_whitespace().next()?.parse().ok()).expect("it is a number")
+    }
+
     /// Returns the first status that satisfies `condition`.
     #[track_caller]
     pub(super) fn wait_for(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
