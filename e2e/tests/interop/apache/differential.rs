@@ -23,7 +23,7 @@ use e2e::local::server::{Kind, Server};
 
 use self::comparison::{Coverage, SEQUENCE_REQUESTS, Servers};
 use self::driver::SESSION_TIMEOUT_MS;
-use self::exceptions::{HARD_QUOTAS, Sessions};
+use self::exceptions::{HARD_QUOTAS, Sessions, Topology};
 
 /// The settings that turn on TTL znodes and spread the clients over threads.
 const FEATURES: &str = "-Dzookeeper.extendedTypesEnabled=true\nzab.ioShards=3\n";
@@ -103,7 +103,10 @@ fn compare_standalone(lines: &str, seeds: Range<u64>) -> Coverage {
     let start = |kind| Server::temporary("differential", kind, &settings(lines)).unwrap();
     let servers = [Kind::Java, Kind::Zab].map(start);
     let [java, zab] = servers.each_ref().map(Server::client_address);
-    compare(Servers { java, zab, sessions: Sessions::Global }, seeds)
+    compare(
+        Servers { java, zab, sessions: Sessions::Global, topology: Topology::Standalone },
+        seeds,
+    )
 }
 
 /// All clients use one follower, so that each sees a write as soon as its writer does.
@@ -120,7 +123,7 @@ fn compare_followers(sessions: Sessions, seeds: Range<u64>) {
         let address = ensemble.running(leader % 3 + 1).unwrap().client_address();
         (ensemble, address)
     });
-    compare(Servers { java, zab, sessions }, seeds);
+    compare(Servers { java, zab, sessions, topology: Topology::Follower }, seeds);
 }
 
 fn compare(servers: Servers, seeds: Range<u64>) -> Coverage {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 
 use super::driver::Driver;
-use super::exceptions::Sessions;
+use super::exceptions::{Sessions, Topology};
 use super::generator::Generator;
 use super::step::{Action, Field, Request, Step};
 
@@ -30,6 +30,7 @@ pub(super) struct Servers {
     pub(super) java: SocketAddr,
     pub(super) zab: SocketAddr,
     pub(super) sessions: Sessions,
+    pub(super) topology: Topology,
 }
 
 /// A sequence on whose last step, or on whose final tree, the servers differ.
@@ -45,17 +46,18 @@ struct Difference {
 impl Servers {
     /// Runs the sequence of `seed`. Returns a short trace if the servers differ.
     pub(super) fn compare(self, seed: u64, coverage: &mut Coverage) -> Result<Option<String>> {
-        let (steps, java) = generate(self.java, Generator::new(seed, self.sessions), coverage)
-            .context("Apache ZooKeeper")?;
-        let zab = replay(self.zab, &steps).context("zab-server")?;
+        let generator = Generator::new(seed, self.sessions);
+        let (steps, java) =
+            generate(self.java, self.topology, generator, coverage).context("Apache ZooKeeper")?;
+        let zab = replay(self.zab, self.topology, &steps).context("zab-server")?;
         let Some(difference) = Difference::find(steps, java, zab) else { return Ok(None) };
         println!("seed {seed} differs; shrinking its {} steps", difference.steps.len());
         Ok(Some(self.shrink(difference)?.trace()))
     }
 
     fn difference(self, steps: Vec<Step>) -> Result<Option<Difference>> {
-        let java = replay(self.java, &steps).context("Apache ZooKeeper")?;
-        let zab = replay(self.zab, &steps).context("zab-server")?;
+        let java = replay(self.java, self.topology, &steps).context("Apache ZooKeeper")?;
+        let zab = replay(self.zab, self.topology, &steps).context("zab-server")?;
         Ok(Difference::find(steps, java, zab))
     }
 
@@ -91,10 +93,11 @@ impl Servers {
 
 fn generate(
     address: SocketAddr,
+    topology: Topology,
     mut generator: Generator,
     coverage: &mut Coverage,
 ) -> Result<(Vec<Step>, Transcript)> {
-    let mut driver = Driver::start(address)?;
+    let mut driver = Driver::start(address, topology)?;
     let (mut steps, mut transcript, mut requests) = (Vec::new(), Vec::new(), 0);
     while requests < SEQUENCE_REQUESTS {
         let step = generator.next_step();
@@ -113,8 +116,8 @@ fn generate(
     Ok((steps, transcript))
 }
 
-fn replay(address: SocketAddr, steps: &[Step]) -> Result<Transcript> {
-    let mut driver = Driver::start(address)?;
+fn replay(address: SocketAddr, topology: Topology, steps: &[Step]) -> Result<Transcript> {
+    let mut driver = Driver::start(address, topology)?;
     let mut transcript = Vec::new();
     for step in steps {
         transcript.push(driver.run(step).with_context(|| step.to_string())?.lines);

@@ -9,7 +9,7 @@ use jute::response::ReplyHeader;
 use jute::{OpCode, OpKind, Reader};
 use testkit::raw_client::{RawClient, SessionState};
 
-use super::exceptions;
+use super::exceptions::{self, Topology};
 use super::format::{EVENT_XID, Formatter, Frame};
 use super::step::{Action, BASE, CLIENTS, QUOTA_BASE, Request, SUPERUSER, Step, text};
 
@@ -45,6 +45,7 @@ struct Client {
 #[derive(Debug)]
 pub(super) struct Driver {
     address: SocketAddr,
+    topology: Topology,
     clients: [Client; CLIENTS + 1],
     formatter: Formatter,
     last_zxid: i64,
@@ -54,9 +55,10 @@ pub(super) struct Driver {
 
 impl Driver {
     /// Creates the znodes that every sequence starts with.
-    pub(super) fn start(address: SocketAddr) -> Result<Self> {
+    pub(super) fn start(address: SocketAddr, topology: Topology) -> Result<Self> {
         let mut driver = Self {
             address,
+            topology,
             clients: Default::default(),
             formatter: Formatter::new(),
             last_zxid: 0,
@@ -104,11 +106,7 @@ impl Driver {
             }
         }
         if exceptions::may_use_extra_zxids(step) {
-            let before = self.last_zxid;
-            self.send(INSPECTOR, &[Request::new(OpCode::Sync, [text("/")])])?;
-            self.formatter.ignore_zxids(before, self.last_zxid);
-            self.output.lines.pop();
-            self.output.frames.pop();
+            self.ignore_new_zxids()?;
         }
         let mut output = std::mem::take(&mut self.output);
         if exceptions::has_unordered_events(step) {
@@ -166,6 +164,16 @@ impl Driver {
         self.output.lines.push(format!("client {client}: {text}"));
     }
 
+    /// Leaves the zxids that no response has shown yet out of the comparison. Returns their number.
+    fn ignore_new_zxids(&mut self) -> Result<i64> {
+        let before = self.last_zxid;
+        self.send(INSPECTOR, &[Request::new(OpCode::Sync, [text("/")])])?;
+        self.formatter.ignore_zxids(before, self.last_zxid);
+        self.output.lines.pop();
+        self.output.frames.pop();
+        Ok(self.last_zxid - before)
+    }
+
     fn connect(&mut self, client: usize) -> Result<()> {
         let state = &mut self.clients[client];
         let wanted = state.session.unwrap_or_default();
@@ -178,6 +186,9 @@ impl Driver {
         // A new session is a transaction, which belongs to this step.
         if wanted.id == 0 {
             self.collect_events()?;
+        } else if exceptions::resuming_uses_a_zxid(self.topology) {
+            let count = self.ignore_new_zxids()?;
+            ensure!(count <= 1, "resuming a session has used {count} zxids");
         }
         Ok(())
     }

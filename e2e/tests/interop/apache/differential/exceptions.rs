@@ -29,6 +29,13 @@ pub(super) enum Sessions {
     Local,
 }
 
+/// Whether the server is alone, or follows a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Topology {
+    Standalone,
+    Follower,
+}
+
 /// Returns the name of the intended difference that `step` could show. No such step is run.
 pub(super) fn intended_difference(step: &Step, sessions: Sessions) -> Option<&'static str> {
     let Action::Send(requests) = &step.action else { return None };
@@ -152,6 +159,12 @@ pub(super) fn may_use_extra_zxid(error: i32) -> bool {
 /// zxids of `step` are therefore not counted.
 pub(super) fn may_use_extra_zxids(step: &Step) -> bool {
     matches!(step.action, Action::ResumeClosed)
+}
+
+/// **Zxid of a resumed session:** zab-server's leader logs each resumption, so that a write that
+/// another server still holds has no effect.
+pub(super) fn resuming_uses_a_zxid(topology: Topology) -> bool {
+    topology == Topology::Follower
 }
 
 /// **Order of `auth` entries:** Apache ZooKeeper expands the `auth` scheme to the client's
