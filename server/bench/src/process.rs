@@ -102,6 +102,8 @@ pub enum Transport {
 pub struct Options {
     /// How the load is sent.
     pub transport: Transport,
+    /// The curve of the certificates, with TLS.
+    pub curve: testkit::pki::Curve,
     /// A command that wraps each server, such as `taskset -c 0`.
     pub prefix: Vec<String>,
     /// The heap of each JVM, if it is not 1 GiB for one server and 512 MiB for each of three.
@@ -137,7 +139,7 @@ impl Servers {
         }
         let mut secure = None;
         if options.transport == Transport::Tls {
-            let (mut lines, config) = secure::issue_certificates(directory)?;
+            let (mut lines, config) = secure::issue_certificates(directory, options.curve)?;
             if kind.is_tuned() {
                 lines += &secure::boringssl_lines()?;
             }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use e2e::local::java;
 use e2e::local::server::write_file;
-use testkit::pki::Authority;
+use testkit::pki::{Authority, Curve};
 use tls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 /// The most ciphertext that one read takes.
@@ -26,8 +26,8 @@ pub struct SecurePorts {
 
 /// Issues certificates and writes the servers' stores into `directory`. Returns the `zoo.cfg` lines
 /// for mutual TLS on the client port, and the settings of the load generator.
-pub fn issue_certificates(directory: &Path) -> Result<(String, Arc<ClientConfig>)> {
-    let authority = Authority::new("Benchmark CA");
+pub fn issue_certificates(directory: &Path, curve: Curve) -> Result<(String, Arc<ClientConfig>)> {
+    let authority = Authority::with_curve("Benchmark CA", curve);
     let identity = authority.issue("CN=benchmark", &["localhost", "127.0.0.1"]).pem();
     let key_store = write_file(directory, "key-store.pem", &identity)?;
     let trust_store = write_file(directory, "trust-store.pem", authority.pem())?;

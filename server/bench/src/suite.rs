@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use serde::Serialize;
+use testkit::pki::Curve;
 
 use crate::compare::Comparison;
 use crate::parts::failover::{self, Fault};
@@ -50,7 +51,8 @@ pub struct Sizes {
     /// Number of sessions that watch one znode.
     #[arg(long, default_value_t = 4_000)]
     watchers: u32,
-    /// Comma-separated numbers of TLS clients that reconnect within a second.
+    /// Comma-separated numbers of TLS clients that reconnect within a second. The first is also
+    /// measured with P-384 certificates.
     #[arg(long, value_delimiter = ',', default_value = "2000,8000")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     reconnecting: Vec<u32>,
@@ -189,7 +191,10 @@ impl Suite {
         let Sizes { reconnecting, trials, .. } = &self.sizes;
         let measure = |kind: &Kind, path: &Path| {
             let warm_up = self.comparison.java_warm_up;
-            reconnect::measure(kind, path, reconnecting, (*trials).into(), warm_up)
+            let with = |curve, counts| {
+                reconnect::measure(kind, path, curve, counts, (*trials).into(), warm_up)
+            };
+            Ok([with(Curve::P256, reconnecting)?, with(Curve::P384, &reconnecting[..1])?].concat())
         };
         let into = &mut results.reconnect;
         self.each("Reconnect", &self.tuned_kinds, into, &mut results.missing, measure);

@@ -11,9 +11,20 @@ use time::{Duration, OffsetDateTime};
 /// The default validity on either side of now: 90 days, so that no test sees an expiry warning.
 const VALID_S: i64 = 90 * 24 * 3600;
 
+/// The elliptic curve of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Curve {
+    /// P-256, as the operator issues.
+    #[default]
+    P256,
+    /// P-384, whose signatures take much more CPU time.
+    P384,
+}
+
 /// A certificate authority (CA).
 #[derive(Debug)]
 pub struct Authority {
+    curve: Curve,
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
@@ -33,17 +44,23 @@ impl Authority {
     /// Creates a self-signed CA with this common name.
     #[must_use]
     pub fn new(name: &str) -> Self {
-        let (parameters, key) = (authority_parameters(name), new_key());
+        Self::with_curve(name, Curve::default())
+    }
+
+    /// Creates a self-signed CA that uses `curve` for its own key and for those that it issues.
+    #[must_use]
+    pub fn with_curve(name: &str, curve: Curve) -> Self {
+        let (parameters, key) = (authority_parameters(name), new_key(curve));
         let pem = parameters.self_signed(&key).expect("the CA signs itself").pem();
-        Self { issuer: Issuer::new(parameters, key), pem }
+        Self { curve, issuer: Issuer::new(parameters, key), pem }
     }
 
     /// Creates a CA that this one signs.
     #[must_use]
     pub fn intermediate(&self, name: &str) -> Self {
-        let (parameters, key) = (authority_parameters(name), new_key());
+        let (parameters, key) = (authority_parameters(name), new_key(self.curve));
         let pem = parameters.signed_by(&key, &self.issuer).expect("the CA signs").pem();
-        Self { issuer: Issuer::new(parameters, key), pem }
+        Self { curve: self.curve, issuer: Issuer::new(parameters, key), pem }
     }
 
     /// Returns the CA's certificate, which is also a PEM trust store.
@@ -87,7 +104,7 @@ impl Authority {
     }
 
     fn sign(&self, parameters: &CertificateParams) -> Identity {
-        let key = new_key();
+        let key = new_key(self.curve);
         Identity::new(&parameters.signed_by(&key, &self.issuer).expect("the CA signs"), &key)
     }
 }
@@ -99,7 +116,7 @@ impl Identity {
     pub fn self_signed(host: &str, until_s: i64) -> Self {
         let mut parameters = parameters(&format!("CN={host}"), &[], -VALID_S, until_s);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = new_key();
+        let key = new_key(Curve::default());
         Self::new(&parameters.self_signed(&key).expect("the certificate signs itself"), &key)
     }
 
@@ -123,8 +140,12 @@ impl Identity {
     }
 }
 
-fn new_key() -> KeyPair {
-    KeyPair::generate().expect("the system has random bytes")
+fn new_key(curve: Curve) -> KeyPair {
+    let algorithm = match curve {
+        Curve::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+        Curve::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+    };
+    KeyPair::generate_for(algorithm).expect("the system has random bytes")
 }
 
 fn authority_parameters(name: &str) -> CertificateParams {

@@ -162,8 +162,9 @@ fn reconnect(losses: &mut Losses, results: &ByServer<Vec<Reconnect>>) {
         ("closed connections", |it| it.closed.into()),
         ("CPU time", |it| it.cpu_us),
     ];
-    for (zab, java) in Reconnect::by_clients(zab).zip(Reconnect::by_clients(java)) {
-        let row = format!("{} TLS clients reconnect", count(zab[0].clients));
+    for (zab, java) in Reconnect::by_row(zab).zip(Reconnect::by_row(java)) {
+        let row =
+            format!("{} TLS clients reconnect with {}", count(zab[0].clients), zab[0].curve());
         losses.compare_row(&row, "reconnecting-with-tls", [zab, java], &costs);
     }
 }

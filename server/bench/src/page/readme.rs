@@ -102,7 +102,8 @@ fn pause(results: &Results, fault: Fault, of: fn(&[Trial], Library) -> Vec<f64>)
 
 fn reconnect(results: &Results) -> Cells {
     pair(&results.reconnect).map(|all| {
-        let trials = Reconnect::by_clients(all?).find(|it| it[0].clients == RECONNECTING)?;
+        let trials =
+            Reconnect::by_row(all?).find(|it| it[0].clients == RECONNECTING && !it[0].has_p384)?;
         let is_complete = median(&each(trials, |it| it.left_out.into())) == 0.0;
         let time = milliseconds(median(&each(trials, |it| it.duration_ms)));
         Some(if is_complete { time } else { format!("over {time}") })

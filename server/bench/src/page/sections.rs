@@ -97,39 +97,41 @@ pub(super) fn failover(results: &Results, plot: &str) -> String {
 pub(super) fn reconnect(results: &Results) -> String {
     let mut rows = Vec::new();
     for (server, trials) in ["zab", "Java"].into_iter().zip(pair(&results.reconnect)) {
-        for trials in trials.into_iter().flat_map(|all| Reconnect::by_clients(all)) {
+        for trials in trials.into_iter().flat_map(|all| Reconnect::by_row(all)) {
             let middle = |figure: fn(&Reconnect) -> f64| median(&each(trials, figure));
             let row = format!(
-                "{} | {server} | {} | {} | {} | {}",
+                "{} | {} | {server} | {} | {} | {} | {}",
                 count(trials[0].clients),
+                trials[0].curve(),
                 time(&each(trials, |it| it.duration_ms)),
                 count(middle(|it| it.left_out.into()) as u64),
                 count(middle(|it| it.closed.into()) as u64),
                 duration(middle(|it| it.cpu_us)),
             );
-            rows.push((trials[0].clients, row));
+            rows.push(((trials[0].has_p384, trials[0].clients), row));
         }
     }
     if rows.is_empty() {
         return String::new();
     }
-    rows.sort_by_key(|(clients, _)| *clients);
+    rows.sort_by_key(|(order, _)| *order);
     format!(
         "\n## Reconnecting with TLS\n\n\
          Thousands of clients resume their sessions on a standalone server, as they do when \
          another server has failed. Their first attempts are spread over one second. The server \
          has one CPU, and all clients share another, which can limit them.\n{}\n\
-         - **Handshake:** TLS 1.3 with P-384 certificates on both sides, which take much more CPU \
-         time than P-256. A client waits {} ms before it answers the server's part. Apache \
-         ZooKeeper is tuned and uses BoringSSL.\n\
+         - **Handshake:** TLS 1.3 with X25519, and certificates on both sides. The operator issues \
+         P-256 keys. A client waits {} ms before it answers the server's part. Apache ZooKeeper is \
+         tuned and uses BoringSSL, and zab-server uses ring.\n\
          - **Closed connections:** a client whose connection is closed waits up to a second, and \
          tries again. It never gives up an open connection. zab-server closes the oldest \
          connection when [too many](reference/limits.md#connections-and-sessions) have no \
-         session yet. If clients arrive faster than it completes handshakes, it therefore closes \
-         connections on which it has already worked, and few clients get through.\n\
+         session yet. These rows have the largest limit, which needs 2 GiB of memory. If the limit \
+         is below the number of handshakes that start while a client answers, few clients get \
+         through.\n\
          - **Left out:** the clients that have no session after {} s, when a trial ends.\n",
         table(
-            "Clients | Server | Time until the last has its session | Left out | Closed connections | CPU time per client",
+            "Clients | Keys | Server | Time until the last has its session | Left out | Closed connections | CPU time per client",
             rows.into_iter().map(|(_, row)| row)
         ),
         reconnect::CLIENT_TIME.as_millis(),

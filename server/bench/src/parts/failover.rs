@@ -79,7 +79,11 @@ impl Fault {
             Self::Stopped => "it gets SIGTERM, on which zab-server transfers its leadership",
             Self::Killed => "it gets SIGKILL",
             Self::Hung => "it gets SIGSTOP, and never continues",
-            Self::Freezes => "it is suspended four times for 1.5 s",
+            Self::Freezes => {
+                "it is suspended four times for 1.5 s. zab-server replaces it the first time, and \
+                 then [raises its timeout](internals/consensus.md#heartbeats), so that all clients \
+                 wait for the later freezes to end"
+            }
             Self::KilledBehindProxy => {
                 "all clients use [the proxy](proxy.md#crashes), and those of the leader count too"
             }

@@ -14,6 +14,7 @@ use e2e::wait::poll_for;
 use jute::frame;
 use serde::{Deserialize, Serialize};
 use testkit::Random;
+use testkit::pki::Curve;
 use testkit::raw_client::{REPLY_LIMIT, RawClient, SessionState};
 use tls::rustls::{ClientConfig, ClientConnection};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -46,6 +47,9 @@ const SESSION_TIMEOUT_MS: i32 = 3_600_000;
 pub struct Reconnect {
     /// The number of clients.
     pub clients: u32,
+    /// Whether the certificates have P-384 keys instead of P-256 keys.
+    #[serde(default)]
+    pub has_p384: bool,
     /// The number of clients that had no session at the time limit.
     pub left_out: u32,
     /// The time until the last client had its session, or else the time limit, in ms.
@@ -57,9 +61,15 @@ pub struct Reconnect {
 }
 
 impl Reconnect {
-    /// Splits the trials of one server by their number of clients.
-    pub fn by_clients(trials: &[Self]) -> impl Iterator<Item = &[Self]> {
-        trials.chunk_by(|one, next| one.clients == next.clients)
+    /// Splits the trials of one server by their number of clients and their keys.
+    pub fn by_row(trials: &[Self]) -> impl Iterator<Item = &[Self]> {
+        trials.chunk_by(|one, next| (one.clients, one.has_p384) == (next.clients, next.has_p384))
+    }
+
+    /// Returns the name of the keys' curve.
+    #[must_use]
+    pub fn curve(&self) -> &'static str {
+        if self.has_p384 { "P-384" } else { "P-256" }
     }
 }
 
@@ -68,6 +78,7 @@ impl Reconnect {
 pub fn measure(
     kind: &Kind,
     directory: &Path,
+    curve: Curve,
     counts: &[u32],
     trials: usize,
     warm_up: Duration,
@@ -75,6 +86,7 @@ pub fn measure(
     let split = cpu::Split::new()?;
     let options = Options {
         transport: Transport::Tls,
+        curve,
         prefix: split.server_prefix(),
         lines: format!("maxSessionTimeout={SESSION_TIMEOUT_MS}\n"),
         ..Options::default()
@@ -85,7 +97,7 @@ pub fn measure(
     let most = *counts.iter().max().context("--reconnecting: expected at least one number")?;
     let sessions = (0..most).map(|_| disconnected_session(server));
     let sessions = sessions.collect::<Result<Vec<_>>>()?;
-    let run = |count: u32| trial(server, &ports, &sessions[..count as usize]);
+    let run = |count: u32| trial(server, &ports, curve, &sessions[..count as usize]);
     let warm_up_end = Instant::now() + warm_up;
     while kind.is_java() && Instant::now() < warm_up_end {
         cpu::with_compilers_here(&[server.process_id()], || run(counts[0]))?;
@@ -100,7 +112,12 @@ fn disconnected_session(server: &Server) -> Result<SessionState> {
     Ok(session)
 }
 
-fn trial(server: &Server, ports: &SecurePorts, sessions: &[SessionState]) -> Result<Reconnect> {
+fn trial(
+    server: &Server,
+    ports: &SecurePorts,
+    curve: Curve,
+    sessions: &[SessionState],
+) -> Result<Reconnect> {
     wait_until_idle(server)?;
     let clients = u32::try_from(sessions.len())?;
     let closed = Arc::new(AtomicU32::new(0));
@@ -126,6 +143,7 @@ fn trial(server: &Server, ports: &SecurePorts, sessions: &[SessionState]) -> Res
     ensure!(!connections.is_empty(), "no client resumed its session in {TIME_LIMIT:?}");
     Ok(Reconnect {
         clients,
+        has_p384: curve == Curve::P384,
         left_out: u32::try_from(tasks.len())?,
         duration_ms,
         closed: closed.load(Relaxed),
