@@ -18,8 +18,7 @@ use tokio_rustls::TlsConnector;
 
 #[expect(deprecated, reason = "ring lacks only the post-quantum key exchanges")]
 pub(crate) fn ring_provider() -> CryptoProvider {
-    // rustls would offer P-384 first, which takes far more CPU time. The order binds only a client:
-    // a rustls server asks for P-384 if both sides support it.
+    // rustls would offer P-384 first, which takes far more CPU time.
     let kx_groups = vec![X25519, SECP256R1, SECP384R1];
     CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() }
 }

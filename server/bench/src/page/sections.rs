@@ -120,10 +120,8 @@ pub(super) fn reconnect(results: &Results) -> String {
          Thousands of clients resume their sessions on a standalone server, as they do when \
          another server has failed. Their first attempts are spread over one second. The server \
          has one CPU, and all clients share another, which can limit them.\n{}\n\
-         - **Handshake:** TLS 1.3 with certificates on both sides. The operator issues P-256 keys. \
-         The clients offer X25519 first, but zab-server asks for a key exchange with P-384, which \
-         takes another round trip and about half of its CPU time. \
-         A client waits {} ms before it answers the server's part. Apache ZooKeeper is \
+         - **Handshake:** TLS 1.3 with X25519, and certificates on both sides. The operator issues \
+         P-256 keys. A client waits {} ms before it answers the server's part. Apache ZooKeeper is \
          tuned and uses BoringSSL, and zab-server uses ring.\n\
          - **Closed connections:** a client whose connection is closed waits up to a second, and \
          tries again. It never gives up an open connection. zab-server closes the oldest \

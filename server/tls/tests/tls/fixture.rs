@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use testkit::pki::{Authority, Identity};
 use testkit::wait::block_on;
-use tls::rustls::{ClientConfig, ServerConfig};
+use tls::rustls::{ClientConfig, Connection, ServerConfig};
 use tls::{Context, Password, Settings, Store};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -87,7 +87,16 @@ pub(crate) fn handshake_with(
     client: ClientConfig,
     server: ServerConfig,
 ) -> Result<(), String> {
-    use tls::rustls::{ClientConnection, Connection, ServerConnection};
+    connection_with(host, client, server).map(drop)
+}
+
+/// Makes a handshake, and returns one side of the connection.
+pub(crate) fn connection_with(
+    host: &str,
+    client: ClientConfig,
+    server: ServerConfig,
+) -> Result<Connection, String> {
+    use tls::rustls::{ClientConnection, ServerConnection};
     let name = tls::server_name(host).unwrap();
     let mut from = Connection::from(ClientConnection::new(client.into(), name).unwrap());
     let mut to = Connection::from(ServerConnection::new(server.into()).unwrap());
@@ -104,7 +113,7 @@ pub(crate) fn handshake_with(
         std::mem::swap(&mut from, &mut to);
     }
     assert_ne!(from.handshake_kind(), Some(tls::rustls::HandshakeKind::Resumed));
-    Ok(())
+    Ok(from)
 }
 
 #[track_caller]

@@ -3,11 +3,15 @@
 use testkit::pki::Authority;
 use testkit::wait::block_on;
 use tls::Transport::{Plain, Tls};
+use tls::rustls::pki_types::CertificateDer;
+use tls::rustls::pki_types::pem::PemObject as _;
 use tls::{ClientAuth, Context, Settings};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixture::{PROTOCOLS, assert_error, connect, handshake, issued, settings};
+use crate::fixture::{
+    PROTOCOLS, assert_error, connect, connection_with, handshake, issued, settings,
+};
 
 fn with(protocols: &str, suites: &str) -> Result<Context, tls::Error> {
     let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
@@ -44,6 +48,40 @@ fn cheapest_key_exchange_is_offered_first() {
     let config = with("", "").unwrap().client_config();
     let groups = Vec::from_iter(config.crypto_provider().kx_groups.iter().map(|it| it.name()));
     assert_eq!(groups, [X25519, secp256r1, secp384r1]);
+}
+
+#[test]
+fn server_takes_the_key_exchange_that_the_client_prefers() {
+    use tls::rustls::crypto::CryptoProvider;
+    use tls::rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+    use tls::rustls::{ClientConfig, HandshakeKind, RootCertStore};
+    let authority = Authority::new("CA");
+    let own = authority.issue("CN=localhost", &["localhost"]);
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes()).unwrap()).unwrap();
+    for protocol in PROTOCOLS {
+        let (client_auth, protocols) = (ClientAuth::None, vec![protocol.to_owned()]);
+        let settings = Settings { client_auth, protocols, ..Settings::default() };
+        let server = issued(&settings, Some(&own), &authority).server_config();
+        for kx_groups in [
+            vec![X25519, SECP256R1, SECP384R1],
+            vec![SECP256R1, SECP384R1],
+            vec![SECP384R1, X25519],
+            vec![SECP384R1],
+        ] {
+            let preferred = kx_groups[0].name();
+            let provider = CryptoProvider { kx_groups, ..tls::ring_provider() };
+            let client = ClientConfig::builder_with_provider(provider.into())
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(roots.clone())
+                .with_no_client_auth();
+            let connection = connection_with("localhost", client, (*server).clone()).unwrap();
+            let chosen = connection.negotiated_key_exchange_group().unwrap().name();
+            assert_eq!(chosen, preferred, "{protocol}");
+            assert_eq!(connection.handshake_kind(), Some(HandshakeKind::Full), "{protocol}");
+        }
+    }
 }
 
 #[test]
