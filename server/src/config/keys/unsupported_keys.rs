@@ -185,7 +185,7 @@ pub(super) const IGNORED: &[UnsupportedKey] = &[
     unsupported("ssl.", &["false"], NO_SUCH_TLS_KEY),
     unsupported("ssl.allowReverseDnsLookup", &["false"], NO_REVERSE_DNS),
     unsupported("ssl.authProvider", &["x509"], NO_SUCH_TLS_KEY),
-    unsupported("ssl.client.", &[], "it configures a client"),
+    unsupported("ssl.client.", &[], "it configures a client, and only ssl.client.keyStore is read"),
     unsupported("ssl.protocol", &["TLS", "TLSv1.2", "TLSv1.3"], USE_ENABLED_PROTOCOLS),
     unsupported("ssl.quorum.allowReverseDnsLookup", &["false"], NO_REVERSE_DNS),
     unsupported("ssl.quorum.protocol", &["TLS", "TLSv1.2", "TLSv1.3"], USE_ENABLED_PROTOCOLS),
