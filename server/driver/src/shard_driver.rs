@@ -6,7 +6,8 @@
 //! watch events are undelivered or the tree has another generation than the shard expects.
 //!
 //! A connection whose request arrives at such a moment *lags*. Its input is not consumed until the
-//! shard has caught up with the tree, and then the connection is woken.
+//! shard has caught up with the tree, and then the connection is woken. A connect request that is
+//! slightly ahead of the tree lags too.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -148,7 +149,10 @@ impl ShardDriver {
     ) -> Result<Received, ProtocolError> {
         let tree = self.tree.read_after_batch();
         if self.shard.may_read(&tree) || !self.shard.has_work(connection, input) {
-            return self.shard.receive(now, &tree, connection, input);
+            let received = self.shard.receive(now, &tree, connection, input)?;
+            if received != Received::AheadOfTree {
+                return Ok(received);
+            }
         }
         self.lagging.insert(connection);
         Ok(Received::Blocked)

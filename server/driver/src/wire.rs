@@ -16,7 +16,9 @@ use jute::quorum::{
     RevalidateAnswer, SessionTouch,
 };
 use jute::{Decode, Encode, OpCode, Reader, Trailing};
-use replica::{AuthIds, LeaseId, Order, PasswordState, PeerMessage, Request, SessionId};
+use replica::{
+    AuthIds, LeaseId, Order, PasswordState, PeerMessage, Request, Revalidation, SessionId,
+};
 use secrecy::ExposeSecret as _;
 use store::EnsembleId;
 use zab::{Capabilities, Epoch, Extensions, Membership, Message, Millis, RunKind, ServerId, Zxid};
@@ -97,9 +99,6 @@ pub enum Error {
 /// If the message is `PeerMessage::Snapshot`, which is only ever received.
 pub fn encode(message: &PeerMessage, to: RemoteRole, out: &mut BytesMut) {
     let bare = |packet, zxid| QuorumPacket::bare(packet, zxid);
-    let with = |packet, data: &dyn Encode, out: &mut BytesMut| {
-        QuorumPacket::with_data(packet, -1, &data.to_bytes()).encode(out);
-    };
     match message {
         PeerMessage::Zab(message) => encode_zab(message, to, out),
         PeerMessage::Snapshot { .. } => {
@@ -108,15 +107,19 @@ pub fn encode(message: &PeerMessage, to: RemoteRole, out: &mut BytesMut) {
         PeerMessage::Request(request, order) => encode_request(request, *order, out),
         PeerMessage::Revalidate { session, timeout_ms, condition } => {
             let touch = SessionTouch { session_id: session.0, timeout_ms: *timeout_ms };
-            with(PacketType::Revalidate, &touch, out);
+            QuorumPacket::with_data(PacketType::Revalidate, -1, &touch.to_bytes()).encode(out);
             add_condition(*condition, false, out);
         }
-        PeerMessage::Revalidated { session, valid, checked, is_executed } => {
-            let answer = RevalidateAnswer { session_id: session.0, valid: *valid };
-            with(PacketType::Revalidate, &answer, out);
+        PeerMessage::Revalidated { result, after } => {
+            let Revalidation { session, valid, checked, is_executed } = result;
+            let answer = RevalidateAnswer { session_id: session.0, valid: *valid }.to_bytes();
+            let zxid = after.map_or(-1, |zxid| zxid.0);
+            QuorumPacket::with_data(PacketType::Revalidate, zxid, &answer).encode(out);
             add_condition(*checked, *is_executed, out);
         }
-        PeerMessage::Sync => bare(PacketType::Sync, 0).encode(out),
+        PeerMessage::Sync { after } => {
+            bare(PacketType::Sync, after.map_or(0, |it| it.0)).encode(out)
+        }
         PeerMessage::AckEpoch { current, last, passwords } => {
             encode_zab(&Message::AckEpoch { current: *current, last: *last }, to, out);
             add_identity(PASSWORDS_SCHEME, passwords.to_line().expose_secret(), out);
@@ -266,6 +269,7 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
         }
         Message::Ack { zxid } => bare(PacketType::Ack, *zxid),
         Message::Commit { zxid } => bare(PacketType::Commit, *zxid),
+        Message::EarlyCommit { zxid } => bare(PacketType::EarlyCommit, *zxid),
         Message::Run(run) => {
             let packet = match run.kind() {
                 RunKind::Ack => PacketType::Ack,
@@ -425,6 +429,7 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
         PacketType::Proposal => Message::Propose { zxid, payload: payload() },
         PacketType::Ack => Message::Ack { zxid },
         PacketType::Commit => Message::Commit { zxid },
+        PacketType::EarlyCommit => Message::EarlyCommit { zxid },
         PacketType::Inform => Message::Inform { zxid, payload: payload() },
         PacketType::NewLeader => Message::NewLeader { epoch: zxid.epoch(), config: payload() },
         PacketType::UpToDate => Message::UpToDate,
@@ -444,11 +449,12 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
             return decode_request(zxid, payload(), auth).map(Received::Message);
         }
         PacketType::Revalidate => {
-            let message =
-                decode_revalidate(bytes, decode_condition(authinfo), from).map_err(malformed)?;
-            return Ok(Received::Message(message));
+            let message = decode_revalidate(zxid, bytes, decode_condition(authinfo), from);
+            return message.map(Received::Message).map_err(malformed);
         }
-        PacketType::Sync => return Ok(Received::Message(PeerMessage::Sync)),
+        PacketType::Sync => {
+            return Ok(Received::Message(PeerMessage::Sync { after: barrier(zxid) }));
+        }
     };
     Ok(Received::Message(PeerMessage::Zab(message)))
 }
@@ -530,7 +536,13 @@ pub(crate) fn decode_request(
     Ok(PeerMessage::Request(request, order))
 }
 
+/// Returns the transaction that SYNC or REVALIDATE follows. Other leaders send 0 or -1 there.
+fn barrier(zxid: Zxid) -> Option<Zxid> {
+    (zxid > Zxid::ZERO).then_some(zxid)
+}
+
 fn decode_revalidate(
+    zxid: Zxid,
     data: &[u8],
     condition: Option<(Condition, bool)>,
     from: RemoteRole,
@@ -545,12 +557,9 @@ fn decode_revalidate(
         RemoteRole::Leader => {
             let answer = RevalidateAnswer::decode_all(data)?;
             let session = SessionId(answer.session_id);
-            PeerMessage::Revalidated {
-                session,
-                valid: answer.valid,
-                checked: condition,
-                is_executed,
-            }
+            let result =
+                Revalidation { session, valid: answer.valid, checked: condition, is_executed };
+            PeerMessage::Revalidated { result, after: barrier(zxid) }
         }
     })
 }

@@ -155,11 +155,37 @@ fn broadcast() -> Vec<Golden> {
             "00000006 ffffffffffffffff 0000000c 01000000000000ab 00000fa0 ffffffff",
         ),
         (
-            PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false },
+            PeerMessage::Revalidated { result: alive(session), after: None },
             Learner,
             "00000006 ffffffffffffffff 00000009 01000000000000ab 01 ffffffff",
         ),
-        (PeerMessage::Sync, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
+        (PeerMessage::Sync { after: None }, Learner, "00000007 0000000000000000 ffffffff ffffffff"),
+    ]
+}
+
+fn alive(session: SessionId) -> Revalidation {
+    Revalidation { session, valid: true, checked: None, is_executed: false }
+}
+
+fn early_commits() -> Vec<Golden> {
+    let zxid = Zxid(0x1_0000_0002);
+    let result = alive(SessionId(0x0100_0000_0000_00ab));
+    vec![
+        (
+            PeerMessage::Zab(Message::EarlyCommit { zxid }),
+            RemoteRole::Learner,
+            "00000041 0000000100000002 ffffffff ffffffff",
+        ),
+        (
+            PeerMessage::Sync { after: Some(zxid) },
+            RemoteRole::Learner,
+            "00000007 0000000100000002 ffffffff ffffffff",
+        ),
+        (
+            PeerMessage::Revalidated { result, after: Some(zxid) },
+            RemoteRole::Learner,
+            "00000006 0000000100000002 00000009 01000000000000ab 01 ffffffff",
+        ),
     ]
 }
 
@@ -179,10 +205,13 @@ fn conditions() -> Vec<Golden> {
         ),
         (
             PeerMessage::Revalidated {
-                session,
-                valid: false,
-                checked: Some(Condition { after: 7, attempt: 1, is_strict: true }),
-                is_executed: true,
+                result: Revalidation {
+                    session,
+                    valid: false,
+                    checked: Some(Condition { after: 7, attempt: 1, is_strict: true }),
+                    is_executed: true,
+                },
+                after: None,
             },
             Learner,
             "00000006 ffffffffffffffff 00000009 01000000000000ab 00 \
@@ -193,7 +222,8 @@ fn conditions() -> Vec<Golden> {
 
 #[test]
 fn messages_match_zookeeper_bytes_and_round_trip() {
-    for (message, to, hex) in synchronization().into_iter().chain(broadcast()).chain(conditions()) {
+    let all = [synchronization(), broadcast(), conditions(), early_commits()];
+    for (message, to, hex) in all.into_iter().flatten() {
         let bytes = bytes_of(hex);
         assert_eq!(encoded(&message, to), bytes, "{message:?}");
         let Received::Message(read) = decode(&bytes, sender(to)).unwrap() else {

@@ -57,6 +57,9 @@ numbers! {
         /// echo. The zxid field holds the learner's clock, or -1 if the leader misses heartbeats.
         /// The number leaves room for new types of Apache ZooKeeper.
         Heartbeat = 64,
+        /// Leader to follower, between zab-servers that have negotiated it: the proposals up to
+        /// this zxid are committed once they are durable on the follower.
+        EarlyCommit = 65,
     }
 }
 

@@ -12,6 +12,7 @@ mod changes;
 mod digests;
 mod lease;
 mod report;
+mod revalidation;
 
 use bytes::Bytes;
 use jute::ErrorCode;
@@ -27,6 +28,7 @@ pub use self::digests::{
 };
 pub use self::lease::{Lease, LeaseId, LeaseUpdate};
 pub use self::report::{HoldFailure, KeeperStatus, Report};
+pub use self::revalidation::Revalidation;
 use crate::password::PasswordState;
 use crate::reads::{PipelinedReads, ReadResponses};
 use crate::request::{Client, Connect, Order, Request, SessionId, ShardId};
@@ -71,17 +73,17 @@ pub enum PeerMessage {
     /// REVALIDATE, from leader to learner: the response. Responses are in request order on each
     /// link.
     Revalidated {
-        /// The session that was checked.
-        session: SessionId,
-        /// Whether the session is alive, or with `checked`, whether that condition holds.
-        valid: bool,
-        /// The condition that decided the result.
-        checked: Option<Condition>,
-        /// Whether that condition fails because this leader has proposed a write of the session.
-        is_executed: bool,
+        /// The leader's decision.
+        result: Revalidation,
+        /// As in [`PeerMessage::Sync`].
+        after: Option<Zxid>,
     },
     /// SYNC, from leader to learner: the response to the oldest `sync` forwarded on this link.
-    Sync,
+    Sync {
+        /// The transaction that the response follows, for a follower that commits early. Otherwise
+        /// the response is sent right after that transaction's commit.
+        after: Option<Zxid>,
+    },
     /// [`Message::AckEpoch`], from a learner that knows secret session passwords.
     AckEpoch {
         /// The learner's `currentEpoch`, if its promise counts.

@@ -46,7 +46,7 @@ pub use config::{Config, Features, LocalSessions, Mode, PasswordConfig, ReaperCo
 pub use io::{
     Changes, Contradiction, Decision, DigestAnswer, DigestMessage, HoldFailure, Input,
     KeeperStatus, Lag, Lease, LeaseId, LeaseUpdate, LogTask, Now, Outcome, Output, PeerMessage,
-    PeerTask, Rebuild, Report, ShardOutput, Standing, TreeTrust, Verdict,
+    PeerTask, Rebuild, Report, Revalidation, ShardOutput, Standing, TreeTrust, Verdict,
 };
 pub use other_servers::digest_check::Comparisons;
 pub use other_servers::standby::SourceView;

@@ -132,6 +132,7 @@ impl Shard {
         self.state.stop_reports(id);
         self.state.watches.remove_watcher(watcher(id));
         self.state.long_xids.remove(&id);
+        self.state.ahead_since.remove(&id);
         self.state.proxies.remove(id);
         if let Some(session) = removed.session
             && self.sessions.get(&session) == Some(&id)
@@ -391,13 +392,18 @@ impl ShardState {
             if input.len() < PREFIX_BYTES + bytes {
                 return Ok(Received::All);
             }
-            if connection.has_long_xids {
-                bytes = self.long_xids.entry(connection.id).or_default().shorten(input, bytes)?;
-            } else if connection.state == ConnectionState::New && tree.keeper().is_some() {
-                match state::long_xids::read_handshake(input, bytes)? {
-                    Some(has_long_xids) => connection.has_long_xids = has_long_xids,
-                    None => return Ok(Received::All),
+            if connection.state == ConnectionState::New {
+                if tree.keeper().is_some() && !connection.has_long_xids {
+                    match state::long_xids::read_handshake(input, bytes)? {
+                        Some(has_long_xids) => connection.has_long_xids = has_long_xids,
+                        None => return Ok(Received::All),
+                    }
                 }
+                if self.awaits_transaction(tree, connection.id, &input[PREFIX_BYTES..][..bytes]) {
+                    return Ok(Received::AheadOfTree);
+                }
+            } else if connection.has_long_xids {
+                bytes = self.long_xids.entry(connection.id).or_default().shorten(input, bytes)?;
             }
             let frame = &input[PREFIX_BYTES..][..bytes];
             self.counters.received += 1;

@@ -73,6 +73,7 @@ const EXPECTED: &[(Role, &str, &[&str])] = &[
             "Propose",
             "Commit",
             "CommitRun",
+            "EarlyCommit",
             "CommitAndActivate",
             "Ping",
             "Revalidated",
@@ -122,6 +123,8 @@ pub(crate) enum RunProperty {
     SetAside,
     AppliedBeforeSync,
     Superseded,
+    RejoinBlocked,
+    Zones,
     HoldResumed,
     HoldTimedOut,
     HoldWithSameLeader,
@@ -171,6 +174,8 @@ const RUNS: &[(RunProperty, &str)] = &[
     (RunProperty::SetAside, "with a server that set a part of its history aside"),
     (RunProperty::AppliedBeforeSync, "with a transaction that was applied before its local sync"),
     (RunProperty::Superseded, "with a leader that stepped down for a later one"),
+    (RunProperty::RejoinBlocked, "with a leader that stepped down for a returning voter"),
+    (RunProperty::Zones, "with servers in three zones"),
     (RunProperty::HoldResumed, "with a server that resumed its held connections"),
     (RunProperty::HoldTimedOut, "with a hold that found no leader in time"),
     (RunProperty::HoldWithSameLeader, "with a hold that ended under the same leader"),
@@ -227,6 +232,7 @@ impl Coverage {
             FailoverEvent::LeaderAbandoned { .. } => self.on_run(RunProperty::LeaderAbandoned),
             FailoverEvent::DiskStalled { .. } => self.on_run(RunProperty::DiskStalled),
             FailoverEvent::Superseded { .. } => self.on_run(RunProperty::Superseded),
+            FailoverEvent::RejoinBlocked { .. } => self.on_run(RunProperty::RejoinBlocked),
             FailoverEvent::LeaderSuspected { .. } | FailoverEvent::FollowerSuspected { .. } => {}
         }
     }
@@ -329,7 +335,7 @@ fn kind(input: &Input) -> Option<&'static str> {
         PeerMessage::Request(..) => "Request",
         PeerMessage::Revalidate { .. } => "Revalidate",
         PeerMessage::Revalidated { .. } => "Revalidated",
-        PeerMessage::Sync => "Sync",
+        PeerMessage::Sync { .. } => "Sync",
         PeerMessage::AckEpoch { .. } => "AckEpoch",
         PeerMessage::Passwords(_) => "Passwords",
         PeerMessage::Lease { .. } => "Lease",
@@ -344,6 +350,7 @@ fn kind(input: &Input) -> Option<&'static str> {
             Message::Propose { .. } => "Propose",
             Message::Ack { .. } => "Ack",
             Message::Commit { .. } => "Commit",
+            Message::EarlyCommit { .. } => "EarlyCommit",
             Message::Run(run) => match run.kind() {
                 zab::RunKind::Ack => "AckRun",
                 zab::RunKind::Commit => "CommitRun",

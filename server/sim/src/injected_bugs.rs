@@ -209,6 +209,17 @@ injected_bugs! {
     SyncWithoutQuorum: "A leader responds to `sync` without asking its followers.",
         ["LinearizableSync"];
 
+    AnnouncedBeforeFsync: "A leader sends EARLYCOMMIT with each proposal, before its own sync.",
+        ["AckedIsDurableOnQuorum"];
+    CommittedBeforeOwnFsync: "A follower commits what EARLYCOMMIT names without waiting for its own sync.",
+        ["AckedIsDurableOnQuorum"];
+    EarlyCommitPassesChange: "A follower commits a reconfiguration early, as if it were the proposal before it.",
+        ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], Feature Reconfigure;
+    SyncBeforeOwnFsync: "A follower answers `sync` at once, before it has synced the proposals that SYNC follows.",
+        ["LinearizableSync"], Feature Sync;
+    ObserverConfirmsSync: "A leader counts an observer's `sync` as a voter's confirmation.",
+        ["LinearizableSync"], Feature Observers;
+
     UnusedContainerReaped: "The reaper deletes a container that never had a child.",
         ["ReapedWhenDue"];
     ReaperStopped: "No container and no TTL znode is ever deleted.",
@@ -283,6 +294,14 @@ injected_bugs! {
 }
 
 impl InjectedBug {
+    /// Whether the bug shows only in a `sync` that arrives within a short window.
+    pub(crate) fn needs_many_syncs(self) -> bool {
+        matches!(
+            self,
+            Self::SyncWithoutQuorum | Self::ObserverConfirmsSync | Self::SyncBeforeOwnFsync
+        )
+    }
+
     /// Biases `profile` toward runs that expose this bug. Unrelated faults tend to erase its
     /// effects.
     pub(crate) fn favor(self, profile: &mut Profile) {
@@ -290,6 +309,20 @@ impl InjectedBug {
             // The leader must stay unaware of its successor for a long time.
             _ if self == Self::SyncWithoutQuorum => {
                 (profile.faults, profile.clients) = (vec![Fault::Pause, Fault::Isolate], 5);
+            }
+            // The voters must replace a leader that the observer still hears.
+            _ if self == Self::ObserverConfirmsSync => {
+                profile.faults = vec![Fault::Cut];
+                profile.clients = 5;
+                profile.failure_timeout_ms = 150;
+                profile.tick_ms = 500;
+                profile.sync_limit_ticks = 5;
+            }
+            // One follower must sync long before the other, and its ACK must be slow.
+            _ if self == Self::SyncBeforeOwnFsync => {
+                (profile.faults, profile.clients) = (vec![Fault::SlowDisk, Fault::SlowLink], 5);
+                (profile.delay_us, profile.sync_us) = ((100, 30_000), (100, 50_000));
+                profile.think_us = (0, 5_000);
             }
             // A server must stay cut off for longer than a session lasts.
             _ if self == Self::AnswersWithoutLease => {

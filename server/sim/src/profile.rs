@@ -137,6 +137,9 @@ pub struct Profile {
     pub segment_bytes: u64,
     /// The range of the one-way network delay, in microseconds.
     pub delay_us: (Time, Time),
+    /// The further one-way delay between servers in different zones, in microseconds. Host *i* is
+    /// in zone *i* modulo 3, so five voters are 2+2+1.
+    pub zone_delay_us: Time,
     /// The bandwidth of a link between servers. `None` is unlimited.
     pub link_bytes_per_ms: Option<u64>,
     /// The range of the duration of a disk sync, in microseconds.
@@ -215,6 +218,7 @@ impl Profile {
             epoch_length_max: if random.one_in(8) { SHORT_EPOCH } else { zab::EPOCH_LENGTH_MAX },
             has_groups: !is_standalone && random.one_in(3),
             ordered_by_link: random.pick(&[0, 0, 0, 1, 2]),
+            zone_delay_us: random.pick(&[0, 0, MS, 15 * MS]),
         }
     }
 
@@ -239,6 +243,7 @@ impl Profile {
             epoch_length_max: zab::EPOCH_LENGTH_MAX,
             segment_bytes: 32 << 10,
             delay_us: (100, 2 * MS),
+            zone_delay_us: 0,
             link_bytes_per_ms: None,
             sync_us: (200, 5 * MS),
             clients: voters,
@@ -251,6 +256,12 @@ impl Profile {
             faults: Vec::new(),
             has_minority_faults: false,
         }
+    }
+
+    /// Returns the range of the one-way delay between two servers, in microseconds.
+    pub(crate) fn delay_between_us(&self, from: usize, to: usize) -> (Time, Time) {
+        let further_us = if from % 3 == to % 3 { 0 } else { self.zone_delay_us };
+        (self.delay_us.0 + further_us, self.delay_us.1 + further_us)
     }
 
     /// Whether leaders exhaust the zxids of their epochs.

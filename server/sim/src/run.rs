@@ -89,6 +89,9 @@ pub fn run(seed: u64, options: Options) -> Result<Summary, Violation> {
             (heal_and_verify(&mut world), world)
         } else {
             let mut world = World::new(random(seed % SIBLING_SEED_STRIDE), random(!seed), options);
+            if world.profile.zone_delay_us > 0 {
+                world.check.coverage.on_run(RunProperty::Zones);
+            }
             (run_phases(&mut world), world)
         };
         match world.check.violation() {
@@ -269,14 +272,14 @@ fn has_recovered(world: &World) -> bool {
         && (may_wait || world.clients.iter().all(has_reconfigured))
 }
 
-/// Whether a removed server has accepted a later epoch than the leader's. It cannot follow until a
-/// later epoch starts, because a leader steps down only for a voter.
+/// Whether an observer or a removed server has accepted a later epoch than the leader's. It cannot
+/// follow until a later epoch starts, because a leader steps down only for a voter.
 fn awaits_epoch(world: &World, host: usize) -> bool {
     let epochs = world.hosts.iter().filter_map(|it| match it.process.as_ref()?.member_status {
         MemberStatus::Leading { epoch } => Some(epoch),
         _ => None,
     });
-    world.check.members.member(host).is_none()
+    world.check.members.voters().all(|voter| voter != host)
         && epochs.max().is_some_and(|epoch| world.check.servers[host].disk.epochs.accepted > epoch)
 }
 

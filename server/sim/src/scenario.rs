@@ -206,7 +206,7 @@ impl Scenario {
 
 /// Wrong trees.
 impl Scenario {
-    /// Makes a server take no part in verdicts. Call it before [`Self::start`].
+    /// Makes a server take no part in verdicts and early commits. Call it before [`Self::start`].
     pub fn run_earlier_release(&mut self, server: usize) {
         self.world.wrong_trees.earlier_releases.insert(server);
     }

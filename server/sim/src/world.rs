@@ -4,6 +4,8 @@
 //! The world contains no protocol logic. It executes the outputs of the production code as the
 //! server's I/O layer does, except that it may delay, reorder or drop them.
 
+mod early_commit_bugs;
+
 mod bug_injection;
 mod failure_timeouts;
 mod holding;
@@ -314,7 +316,7 @@ impl World {
         }
         for client in self.clients.iter_mut().filter(|it| !it.profile.administers) {
             client.profile.use_features(&features, random);
-            let is_needed = self.injected_bug.is_none_or(|it| it == InjectedBug::SyncWithoutQuorum);
+            let is_needed = self.injected_bug.is_none_or(InjectedBug::needs_many_syncs);
             client.profile.mostly_syncs = is_needed && random.one_in(5);
         }
         self.mixes_passwords = self.injected_bug.is_none() && random.one_in(4);
@@ -527,7 +529,8 @@ fn new_host(
         failure_timeout_ms: profile.failure_timeout_ms,
         capabilities: zab::Capabilities::LEASES
             .union(zab::Capabilities::LEASE_UPDATES)
-            .union(zab::Capabilities::CONDITIONS),
+            .union(zab::Capabilities::CONDITIONS)
+            .union(zab::Capabilities::EARLY_COMMIT),
         history_bytes_max: profile.history_bytes_max,
         epoch_length_max: profile.epoch_length_max,
     };

@@ -326,11 +326,13 @@ impl Config {
                 .union(zab::Capabilities::LEASE_UPDATES)
                 .union(zab::Capabilities::CONDITIONS)
                 .union(
-                    // A standby has stricter checks of its own, and takes no part in verdicts.
+                    // A standby has stricter checks of its own, and counts toward no quorum.
                     if self.follows_source() {
                         zab::Capabilities::NONE
                     } else {
-                        zab::Capabilities::HISTORY_CHECK.union(zab::Capabilities::DIGESTS)
+                        zab::Capabilities::HISTORY_CHECK
+                            .union(zab::Capabilities::DIGESTS)
+                            .union(zab::Capabilities::EARLY_COMMIT)
                     },
                 ),
             history_bytes_max: driver::history_bytes_max(

@@ -189,6 +189,11 @@ fn log_failover(event: FailoverEvent) {
             leader = %by,
             "another server leads, because a quorum did not hear this one; stepping down"
         ),
+        FailoverEvent::RejoinBlocked { voter } => tracing::warn!(
+            server = %voter,
+            "a voter has returned, and the others do not acknowledge the writes in flight; \
+             stepping down so that an election completes those writes"
+        ),
     }
 }
 

@@ -6,7 +6,7 @@
 
 /// A set of protocol extensions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Capabilities(u8);
+pub struct Capabilities(u16);
 
 impl Capabilities {
     /// The empty set.
@@ -39,6 +39,10 @@ impl Capabilities {
     /// The link carries the messages with which the layer above compares the servers' trees.
     pub const DIGESTS: Self = Self(128);
 
+    /// The link of a follower carries [`Message::EarlyCommit`](crate::Message::EarlyCommit). The
+    /// leader's responses to `sync` and REVALIDATE then name the zxid that they follow.
+    pub const EARLY_COMMIT: Self = Self(256);
+
     /// Each capability with its name on the wire.
     const NAMED: &[(Self, &str)] = &[
         (Self::HEARTBEATS, "heartbeats"),
@@ -49,6 +53,7 @@ impl Capabilities {
         (Self::SAME_ENSEMBLE, "same-ensemble"),
         (Self::CONDITIONS, "conditions"),
         (Self::DIGESTS, "digests"),
+        (Self::EARLY_COMMIT, "early-commit"),
     ];
 
     /// Returns the set with these names. It ignores unknown names, which later releases may send.

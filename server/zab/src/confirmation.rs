@@ -11,6 +11,9 @@ use crate::zxid::Zxid;
 pub struct ConfirmationRound(pub u64);
 
 impl ConfirmationRound {
+    /// Stands for the round of a request that needs no pings. It is always confirmed.
+    pub const UNNEEDED: Self = Self(0);
+
     pub(crate) fn next(self) -> Self {
         Self(self.0 + 1)
     }

@@ -64,7 +64,9 @@ impl Failover {
             FailoverEvent::LeaderAbandoned { .. } => self.counts.abandoned += 1,
             FailoverEvent::DiskStalled { .. } => self.counts.disk_stalled += 1,
             FailoverEvent::Superseded { .. } => self.counts.superseded += 1,
-            FailoverEvent::LeaderRecovered { .. } | FailoverEvent::FollowerSuspected { .. } => {}
+            FailoverEvent::LeaderRecovered { .. }
+            | FailoverEvent::FollowerSuspected { .. }
+            | FailoverEvent::RejoinBlocked { .. } => {}
         }
         outputs.push(Output::Failover(event));
     }

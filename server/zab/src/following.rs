@@ -134,6 +134,8 @@ pub(crate) struct Following {
     buffered_bytes: usize,
     /// The epoch in LEADERINFO, or zero before that packet.
     epoch: Epoch,
+    /// The zxid of the leader's last EARLYCOMMIT.
+    announced: Zxid,
     /// When this role started.
     since: Millis,
     /// When the last packet from the leader arrived, other than a heartbeat.
@@ -184,6 +186,7 @@ impl Following {
             stage: Stage::Dialing,
             buffered_bytes: 0,
             epoch: Epoch(0),
+            announced: Zxid::ZERO,
             since: now,
             last_received_at: now,
             capabilities: Capabilities::NONE,
@@ -408,6 +411,7 @@ impl Following {
             Message::Run(run) if run.kind() == RunKind::Commit => {
                 run.zxids().try_for_each(|zxid| self.on_commit(server, zxid, outputs))
             }
+            Message::EarlyCommit { zxid } => self.on_early_commit(server, zxid, outputs),
             Message::Inform { zxid, payload } => {
                 self.on_propose(server, zxid, payload, outputs)?;
                 self.on_commit(server, zxid, outputs)
@@ -518,7 +522,7 @@ impl Following {
                     );
                 }
                 *acked = server.log.durable();
-                server.log.deliver_committed(outputs);
+                self.commit_announced(server, outputs);
             }
             _ => {}
         }

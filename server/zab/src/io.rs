@@ -389,6 +389,12 @@ pub enum FailoverEvent {
         /// The later leader.
         by: ServerId,
     },
+    /// This leader steps down, because it cannot commit what its followers may have committed
+    /// early. It may not synchronize a returning voter before that.
+    RejoinBlocked {
+        /// The returning voter.
+        voter: ServerId,
+    },
 }
 
 /// The number of each [`FailoverEvent`] that can lead to an election, since the process started.

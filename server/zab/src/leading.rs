@@ -4,6 +4,7 @@
 mod broadcast;
 mod catch_up;
 mod confirmation;
+mod early_commit;
 mod heartbeats;
 mod invariants;
 mod liveness;
@@ -82,6 +83,10 @@ pub(crate) struct Leading {
     /// The end of the log at each recent round of pings, oldest first. It gives the age of an
     /// unacknowledged proposal.
     log_ends: VecDeque<LogEnd>,
+    /// The highest zxid that was sent in EARLYCOMMIT, on any link.
+    announced: Zxid,
+    /// When a proposal was last committed.
+    committed_at: Millis,
     /// The leadership transfer in progress.
     transfer: Option<PendingTransfer>,
     /// The server that takes over when the last proposed configuration is committed.
@@ -125,6 +130,8 @@ impl Leading {
             ping_at: now.plus(half_tick_ms(server)),
             ping_rounds: 0,
             log_ends: VecDeque::new(),
+            announced: Zxid::ZERO,
+            committed_at: now,
             transfer: None,
             successor: None,
             preferred_targets: Vec::new(),
@@ -369,9 +376,12 @@ impl Leading {
                 Stage::Broadcast => {
                     self.send_up_to_date(now, outputs);
                     self.commit(server, now, outputs);
+                    self.announce_commits(server, outputs);
                     self.advance_rounds(server, outputs);
                     self.synchronize_promised(server, now, outputs);
-                    return self.try_transfer(server, now, outputs);
+                    let transfer = self.try_transfer(server, now, outputs);
+                    return transfer
+                        .or_else(|| self.step_down_if_rejoin_is_blocked(server, now, outputs));
                 }
                 Stage::Promising { .. } | Stage::AwaitingPromises | Stage::Settling { .. } => {}
             }

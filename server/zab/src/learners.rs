@@ -40,8 +40,11 @@ pub(crate) struct Learners {
     /// responds to a probe or times out. A server reconnects only after losing its link, but any
     /// peer can claim its id.
     claimants: BTreeMap<ServerId, Progress>,
-    /// A scratch buffer for `quorum_acked`, kept to avoid allocations.
+    /// The durable zxid of each voter, newest first. It is a scratch buffer that avoids
+    /// allocations.
     acked: Vec<(Zxid, ServerId)>,
+    /// A scratch buffer like `acked`, in which one follower is assumed to have the whole log.
+    assumed: Vec<(Zxid, ServerId)>,
 }
 
 impl Learners {
@@ -220,12 +223,48 @@ impl Learners {
         if crate::checker::Bug::CommitsWithoutQuorum.is_injected() {
             return own.get();
         }
+        self.collect_acked(server, own.get());
+        server.configurations.reached_by_quorum(&self.acked)
+    }
+
+    fn collect_acked(&mut self, server: &Server, own: Zxid) {
         let synced = self.by_id.values().filter(|progress| is_synced_voter(server, progress));
         self.acked.clear();
         self.acked.extend(synced.map(|progress| (progress.acked, progress.id)));
-        self.acked.push((own.get(), server.id()));
+        self.acked.push((own, server.id()));
         self.acked.sort_unstable_by(|a, b| b.cmp(a));
-        server.configurations.reached_by_quorum(&self.acked)
+    }
+
+    /// Sends EARLYCOMMIT to each follower whose own disk would complete a quorum for further
+    /// proposals up to `end`. Returns the highest zxid that it has sent.
+    pub(crate) fn send_early_commits(
+        &mut self,
+        server: &Server,
+        end: Zxid,
+        outputs: &mut Vec<Output>,
+    ) -> Zxid {
+        let own = server.log.durable().get();
+        #[cfg(test)]
+        let own = if crate::checker::Bug::AnnouncesBeforeSync.is_injected() { end } else { own };
+        self.collect_acked(server, own);
+        let mut highest = Zxid::ZERO;
+        for (position, (_, id)) in self.acked.iter().enumerate() {
+            let Some(progress) = self.by_id.get_mut(id).filter(|it| it.commits_early()) else {
+                continue;
+            };
+            self.assumed.clear();
+            self.assumed.push((server.log.last(), *id));
+            self.assumed.extend(&self.acked[..position]);
+            self.assumed.extend(&self.acked[position + 1..]);
+            let zxid = server.configurations.reached_by_quorum(&self.assumed).min(end);
+            if zxid > progress.announced.max(server.log.committed()) {
+                progress.announced = zxid;
+                highest = highest.max(zxid);
+                send(progress.link, Message::EarlyCommit { zxid }, outputs);
+            }
+        }
+        self.assumed.clear();
+        highest
     }
 
     /// Whether a quorum has `zxid` on disk. Assertions use it to check [`Self::quorum_acked`].

@@ -51,6 +51,11 @@
 //! Both sides detect failures with pings. A leader that loses its majority steps down, and a
 //! learner that loses its leader starts an election.
 //!
+//! # Early commit
+//! Once the leader of three voters has a transaction on disk, either follower's disk completes a
+//! quorum. The leader says so with [`Message::EarlyCommit`], and the follower commits after its own
+//! sync. That saves the round trip of its ACK and the COMMIT.
+//!
 //! # Fast failover
 //! Pings find a silent leader only after `syncLimit`. zab-servers also negotiate heartbeats (see
 //! [`capabilities`]). A learner that misses them keeps following while it asks the voters in a

@@ -161,6 +161,13 @@ pub enum Message {
         /// The committed zxid.
         zxid: Zxid,
     },
+    /// EARLYCOMMIT, leader to follower, after UPTODATE and only with
+    /// [`Capabilities::EARLY_COMMIT`]: the follower's own disk completes a quorum for the proposals
+    /// up to `zxid`. Their COMMITs still follow.
+    EarlyCommit {
+        /// The last of those proposals.
+        zxid: Zxid,
+    },
     /// Several ACKs or COMMITs, which mean the same as the single packets in order.
     Run(Run),
     /// COMMITANDACTIVATE: commits a reconfiguration and makes its configuration current.

@@ -33,8 +33,8 @@ pub(crate) enum Stage {
     /// LEADERINFO was sent.
     Promising,
     /// The learner acknowledged the epoch and waits for its history. Its log ends at `last`.
-    /// `committed` is the leader's committed zxid at that time, which may rely on ACKs that the
-    /// learner sent over an earlier link.
+    /// `committed` is the highest zxid whose commit may rely on the learner's earlier link. It is
+    /// above the leader's committed zxid if a follower may have committed early.
     Promised { last: Zxid, committed: Zxid },
     /// The learner is far behind, and the leader is looking its last zxid up on disk.
     /// `committed` is carried over from `Promised`. The read starts with `compared`, if the learner
@@ -87,6 +87,8 @@ pub(crate) struct Progress {
     /// The last zxid on the learner's disk: first the synchronization target, then its last ACK. It
     /// is set from `Syncing` on, and counts toward quorums from `Synced` on.
     pub(crate) acked: Zxid,
+    /// The zxid of the last EARLYCOMMIT on this link.
+    pub(crate) announced: Zxid,
     /// When the current stage started.
     pub(crate) since: Millis,
     /// When the last packet from the learner arrived, other than a heartbeat.
@@ -134,6 +136,7 @@ impl Progress {
             capabilities,
             stage: Stage::Informed,
             acked: Zxid::ZERO,
+            announced: Zxid::ZERO,
             since: now,
             last_received_at: now,
             silent_intervals: 0,
@@ -202,6 +205,19 @@ impl Progress {
     /// Whether the learner has negotiated heartbeats and may send them by now.
     pub(crate) fn sends_heartbeats(&self) -> bool {
         self.stage == Stage::UpToDate && self.capabilities.contains(Capabilities::HEARTBEATS)
+    }
+
+    /// Whether the learner is a follower that has negotiated early commits and may get them by now.
+    pub(crate) fn commits_early(&self) -> bool {
+        self.stage == Stage::UpToDate
+            && self.membership == Membership::Voter
+            && self.capabilities.contains(Capabilities::EARLY_COMMIT)
+    }
+
+    /// Whether the learner may get its history only after the leader's commits have passed
+    /// `committed`.
+    pub(crate) fn awaits_commit_after(&self, committed: Zxid) -> bool {
+        matches!(self.stage, Stage::Promised { committed: required, .. } if committed < required)
     }
 
     /// Whether the learner has sent nothing for longer than `limit_ms`.

@@ -3,6 +3,7 @@
 
 #[cfg(test)]
 mod checker_hooks;
+mod early_commit;
 mod failover;
 mod handshake;
 mod invariants;
@@ -270,7 +271,7 @@ impl QuorumPeer {
     /// `Output::StatusChanged`.
     pub fn confirm_leadership(&mut self, outputs: &mut Vec<Output>) -> Option<ConfirmationRound> {
         match &mut self.role {
-            Role::Standalone => Some(ConfirmationRound::default()),
+            Role::Standalone => Some(ConfirmationRound::UNNEEDED),
             Role::Leading(leading) => leading.confirm_leadership(&self.server, outputs),
             Role::Looking(_) | Role::Following(_) => None,
         }

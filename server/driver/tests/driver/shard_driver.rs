@@ -2,10 +2,10 @@
 //! up.
 
 use bytes::BytesMut;
-use jute::OpCode;
-use jute::request::{DeleteRequest, ReadRequest, xid};
-use replica::ConnectionId;
-use replica::shard::{Limits, Load, Received};
+use jute::request::{ConnectRequest, DeleteRequest, ReadRequest, xid};
+use jute::{Encode as _, OpCode, Trailing};
+use replica::shard::{Limits, Load, Micros, Received};
+use replica::{ConnectionId, Input, Lease, ShardOutput};
 use testkit::frames;
 
 use crate::fixture::{Fixture, NOW};
@@ -139,4 +139,49 @@ fn connection_closed_while_lagging_is_not_woken() {
     fixture.driver.closed(reader);
     fixture.driver.on_core(NOW, [change]);
     assert_eq!(fixture.driver.take_woken(), [watcher]);
+}
+
+/// Opens a connection to a server at zxid 5 that has a lease. Returns it with its connect request.
+fn open_having_seen(fixture: &mut Fixture, last_zxid_seen: i64) -> (ConnectionId, BytesMut) {
+    let lease = Lease { since: zab::Millis(0), tolerated_silence_ms: 500 };
+    let applied = fixture.change("/", 5);
+    fixture.driver.on_core(NOW, [applied, ShardOutput::Lease(Some(lease))]);
+    let request = ConnectRequest {
+        protocol_version: 0,
+        last_zxid_seen,
+        timeout_ms: 1000,
+        session_id: 0,
+        password: Some(&[0; 16]),
+        read_only: Trailing(None),
+    };
+    let mut input = BytesMut::new();
+    (&request.to_bytes()[..]).encode(&mut input);
+    (fixture.driver.open(std::net::Ipv4Addr::LOCALHOST.into()), input)
+}
+
+#[test]
+fn handshake_that_is_slightly_ahead_waits_for_its_zxid() {
+    let mut fixture = Fixture::new();
+    let (connection, mut input) = open_having_seen(&mut fixture, 6);
+    assert_eq!(fixture.driver.receive(NOW, connection, &mut input), Ok(Received::Blocked));
+    assert!(fixture.driver.take_for_core().is_empty());
+    assert!(fixture.driver.waits_for_core());
+    let applied = fixture.change("/", 6);
+    fixture.driver.on_core(NOW, [applied]);
+    assert_eq!(fixture.driver.take_woken(), [connection]);
+    fixture.driver.receive(NOW, connection, &mut input).unwrap();
+    assert!(matches!(fixture.driver.take_for_core()[..], [Input::Connect { .. }]));
+}
+
+#[test]
+fn handshake_is_refused_if_its_zxid_does_not_arrive_or_is_far_ahead() {
+    let mut fixture = Fixture::new();
+    let (connection, mut input) = open_having_seen(&mut fixture, 6);
+    assert_eq!(fixture.driver.receive(NOW, connection, &mut input), Ok(Received::Blocked));
+    let refusal = fixture.driver.receive(Micros(250_000), connection, &mut input).unwrap_err();
+    assert!(refusal.0.starts_with("client has seen zxid 0x6,"), "{refusal:?}");
+
+    let mut fixture = Fixture::new();
+    let (connection, mut input) = open_having_seen(&mut fixture, 1 << 32);
+    assert!(fixture.driver.receive(NOW, connection, &mut input).is_err());
 }

@@ -16,7 +16,7 @@ pub enum DigestMessage {
     RequestPoll,
     /// From a learner whose tree is a copy. It asks for a poll, but knows of no difference.
     RequestConfirmation,
-    /// From the leader: asks for the digest after a committed transaction.
+    /// From the leader: asks for the digest after a transaction, which may still be in flight.
     Poll {
         /// That transaction.
         zxid: Zxid,

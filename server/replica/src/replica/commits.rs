@@ -151,6 +151,10 @@ impl Replica {
                     self.send_commit(link, zxid, Message::Commit { zxid }, outputs);
                 }
             }
+            Message::EarlyCommit { zxid } if self.has_deferred() => {
+                self.release_messages_before(link, zxid, outputs);
+                outputs.push(self.send_task(link, message).into());
+            }
             Message::UpToDate => {
                 self.before_up_to_date(link, outputs);
                 outputs.push(self.send_task(link, message).into());
@@ -272,6 +276,7 @@ impl Replica {
         }
         self.release_replies(outputs);
         self.finish_due_handshakes(zxid, outputs);
+        self.finish_due_revalidations(zxid, outputs);
         self.answer_learner_syncs(outputs);
         self.counters.applied += 1;
         if let (Some(source), Role::Learner(_)) = (&mut self.source, &self.role) {

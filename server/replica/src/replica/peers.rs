@@ -7,11 +7,13 @@ use jute::quorum::{SessionTouch, decode_touches};
 use jute::txn::TxnHeader;
 use jute::{Decode as _, OpCode, Reader};
 use tree::DataTree;
-use zab::{Capabilities, LinkId, Message, Notification, ServerId};
+use zab::{Capabilities, LinkId, Message, Notification, ServerId, Zxid};
 
 use super::reconfig::missed_change;
 use super::{Replica, Role};
-use crate::io::{DigestMessage, Input, Now, Outcome, Output, PeerMessage, Report, ShardOutput};
+use crate::io::{
+    DigestMessage, Input, Now, Outcome, Output, PeerMessage, Report, Revalidation, ShardOutput,
+};
 use crate::other_servers::source_check::UNRELATED;
 use crate::other_servers::tree_summary::TreeSummary;
 use crate::request::{Origin, SessionId};
@@ -66,6 +68,11 @@ impl Replica {
                 self.on_ack_epoch(now, link, message, Some(*passwords), outputs);
             }
             PeerMessage::Passwords(state) => self.on_password_state(now, link, *state, outputs),
+            PeerMessage::Zab(message @ Message::Ping { .. }) => {
+                self.handle_zab_message(now, link, message, outputs);
+                // A response that does not complete its round may still confirm a voter's `sync`.
+                self.release_all_messages(outputs);
+            }
             PeerMessage::Zab(message) => self.handle_zab_message(now, link, message, outputs),
             PeerMessage::Lease { id, sessions } => self.on_lease(now, link, id, &sessions, outputs),
             PeerMessage::Digest(message) => self.on_digest_message(now, link, message, outputs),
@@ -85,17 +92,37 @@ impl Replica {
             PeerMessage::Revalidate { session, timeout_ms, condition } => {
                 self.revalidate(now, link, session, timeout_ms, condition, outputs);
             }
-            PeerMessage::Revalidated { session, valid, checked, is_executed } => {
-                self.on_revalidated(session, valid, checked, is_executed, outputs);
+            PeerMessage::Revalidated { result, after: None } => {
+                self.on_revalidated(result, self.zab.committed(), outputs);
             }
-            PeerMessage::Sync => {
-                let Role::Learner(learner) = &mut self.role else {
-                    return;
-                };
-                // Transactions committed before this SYNC may not be applied yet.
-                learner.schedule_sync_response(self.zab.committed());
+            PeerMessage::Revalidated { result, after } => {
+                let after = self.response_position(after);
+                let Role::Learner(learner) = &mut self.role else { return };
+                learner.revalidations_due.push_back((after, result));
+                self.finish_due_revalidations(self.applied(), outputs);
+            }
+            PeerMessage::Sync { after } => {
+                let after = self.response_position(after);
+                let Role::Learner(learner) = &mut self.role else { return };
+                learner.schedule_sync_response(after);
                 self.answer_learner_syncs(outputs);
             }
+        }
+    }
+
+    /// Returns the transaction that must be applied before a response of the leader takes effect.
+    /// Two equal logs can end with different zxids, if one of them is the start of an epoch.
+    fn response_position(&self, after: Option<Zxid>) -> Zxid {
+        after.unwrap_or(Zxid::ZERO).min(self.zab.last_logged()).max(self.zab.committed())
+    }
+
+    /// Completes the handshakes whose responses follow a transaction up to `applied`.
+    pub(super) fn finish_due_revalidations(&mut self, applied: Zxid, outputs: &mut Vec<Output>) {
+        while let Role::Learner(learner) = &mut self.role
+            && let Some((after, result)) =
+                learner.revalidations_due.pop_front_if(|(after, _)| *after <= applied)
+        {
+            self.on_revalidated(result, after, outputs);
         }
     }
 
@@ -128,15 +155,9 @@ impl Replica {
         Some(zab::Input::Refuse { link, reason: UNRELATED.to_owned() })
     }
 
-    /// Completes a learner's handshake with the leader's response to REVALIDATE.
-    fn on_revalidated(
-        &mut self,
-        session: SessionId,
-        valid: bool,
-        checked: Option<Condition>,
-        is_executed: bool,
-        outputs: &mut Vec<Output>,
-    ) {
+    /// Completes a learner's handshake with the leader's response, which follows `after`.
+    fn on_revalidated(&mut self, result: Revalidation, after: Zxid, outputs: &mut Vec<Output>) {
+        let Revalidation { session, valid, checked, is_executed } = result;
         let Role::Learner(learner) = &mut self.role else { return };
         let Some((client, connect)) = learner.take_revalidation(session) else { return };
         // Only a response that repeats a strict condition shows that it holds.
@@ -156,7 +177,7 @@ impl Replica {
             ));
         }
         let timeout_ms = self.config.session_timeout_ms(connect.timeout_ms);
-        learner.writes.on_revalidated(client, session, self.zab.committed());
+        learner.writes.on_revalidated(client, session, after);
         if !valid {
             learner.writes.unbind(session);
         } else if self.tree.read().session_timeout_ms(session.0) == Some(timeout_ms) {
@@ -228,11 +249,9 @@ impl Replica {
         let is_executed = !valid && self.has_executed(session, checked);
         let Role::Leader(leader) = &mut self.role else { return };
         let barrier = Barrier { after: self.zab.last_logged(), round: None };
-        leader.deferred.push_message(
-            link,
-            barrier,
-            PeerMessage::Revalidated { session, valid, checked, is_executed },
-        );
+        let result = Revalidation { session, valid, checked, is_executed };
+        let after = self.zab.commits_early(link).then_some(barrier.after);
+        leader.deferred.push_message(link, barrier, PeerMessage::Revalidated { result, after });
         self.release_messages(link, self.zab.committed(), outputs);
     }
 
@@ -268,7 +287,7 @@ impl Replica {
             Message::LeaderInfo { .. } if self.zab.leader_on(link).is_some() => {
                 let tree = self.tree.read();
                 let is_initial = tree.is_consistent() && tree.is_initial();
-                let initial = is_initial.then(|| zab::Zxid(tree.last_zxid()));
+                let initial = is_initial.then(|| Zxid(tree.last_zxid()));
                 self.zab.find_last_change(initial, may_change_znodes);
             }
             Message::NewLeader { .. } => self.on_new_leader(now, link, outputs),
@@ -291,7 +310,7 @@ impl Replica {
             PeerMessage::Lease { .. } => {
                 ("a lease", self.is_our_leader(link) || self.zab.has_up_to_date_learner(link))
             }
-            PeerMessage::Sync => ("SYNC", self.is_our_leader(link)),
+            PeerMessage::Sync { .. } => ("SYNC", self.is_our_leader(link)),
             PeerMessage::Digest(
                 DigestMessage::RequestPoll
                 | DigestMessage::RequestConfirmation

@@ -1,6 +1,6 @@
 //! Answers `sync` on the leader, and releases the responses that [`crate::roles::deferred`] holds.
 
-use zab::{LinkId, QuorumPeer, Zxid};
+use zab::{ConfirmationRound, LinkId, QuorumPeer, Zxid};
 
 use super::{Replica, Role};
 use crate::io::{Now, Outcome, Output, PeerMessage, PeerTask};
@@ -19,7 +19,15 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         let Role::Leader(leader) = &mut self.role else { return };
-        let round = self.zab.confirm_leadership(&mut self.from_zab);
+        let early_link = match sync.origin {
+            Origin::Learner(link, _) if self.zab.commits_early(link) => Some(link),
+            _ => None,
+        };
+        let round = if early_link.is_some_and(|link| self.zab.is_quorum_with(|it| it == link)) {
+            Some(ConfirmationRound::UNNEEDED)
+        } else {
+            self.zab.confirm_leadership(&mut self.from_zab)
+        };
         assert!(round.is_some(), "a server that serves as the leader is established");
         let barrier = Barrier { after: self.zab.last_logged(), round };
         debug_assert!(sync.reads.is_none(), "reads travel with a write, not with a sync");
@@ -31,7 +39,9 @@ impl Replica {
                     .push_reply(barrier, DeferredReply { client, xid, reads: None, outcome });
             }
             Origin::Learner(link, _) => {
-                leader.deferred.push_message(link, barrier, PeerMessage::Sync)
+                let after = early_link.map(|_| barrier.after);
+                leader.deferred.push_message(link, barrier, PeerMessage::Sync { after });
+                self.release_messages(link, self.zab.committed(), outputs);
             }
             Origin::Server => {}
         }
@@ -44,10 +54,16 @@ impl Replica {
         if let Role::Leader(leader) = &mut self.role
             && leader.deferred.take_confirmed(|round| self.zab.is_confirmed(round))
         {
-            for link in leader.deferred.links() {
-                self.release_messages(link, self.zab.committed(), outputs);
-            }
+            self.release_all_messages(outputs);
             self.release_replies(outputs);
+        }
+    }
+
+    /// Sends all learners the messages that are due.
+    pub(super) fn release_all_messages(&mut self, outputs: &mut Vec<Output>) {
+        let Role::Leader(leader) = &self.role else { return };
+        for link in leader.deferred.links() {
+            self.release_messages(link, self.zab.committed(), outputs);
         }
     }
 
@@ -59,15 +75,14 @@ impl Replica {
         outputs: &mut Vec<Output>,
     ) {
         while let Role::Leader(leader) = &mut self.role
-            && let Some(message) = leader
-                .deferred
-                .take_message(link, |it| it.after <= committed && is_confirmed(&self.zab, it))
+            && let Some(message) =
+                leader.deferred.take_message(link, |it| is_due(&self.zab, link, committed, it))
         {
             outputs.push(PeerTask::Send { link, message }.into());
         }
     }
 
-    /// Sends a learner the messages that must precede the COMMIT of `zxid`.
+    /// Sends a learner the messages that must precede the COMMIT or EARLYCOMMIT of `zxid`.
     pub(super) fn release_messages_before(
         &mut self,
         link: LinkId,
@@ -108,6 +123,16 @@ impl Replica {
             self.answer_reads(client, &reads, outputs);
         }
         self.reply(client, xid, self.applied(), outcome, outputs);
+    }
+}
+
+/// Whether a message may be sent to a learner that has the commits up to `committed`. A follower
+/// that commits early waits for the barrier itself.
+fn is_due(zab: &QuorumPeer, link: LinkId, committed: Zxid, barrier: Barrier) -> bool {
+    if zab.commits_early(link) {
+        barrier.round.is_none_or(|round| zab.is_confirmed_with(round, link))
+    } else {
+        barrier.after <= committed && is_confirmed(zab, barrier)
     }
 }
 

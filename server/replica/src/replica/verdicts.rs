@@ -121,7 +121,11 @@ impl Replica {
     #[cold]
     fn on_doubtful_transaction(&mut self, zxid: Zxid, is_equal: bool, outputs: &mut Vec<Output>) {
         let has_changed = self.record_comparison(zxid, is_equal, outputs);
-        if has_changed {
+        if has_changed && matches!(self.role, Role::Leader(_)) {
+            // While writes overlap, each digest follows from the one before and not from the tree.
+            // So no learner sees that the leader's tree has changed.
+            self.digests.leading.on_difference();
+        } else if has_changed {
             self.send_to_leader(DigestMessage::RequestPoll, outputs);
         }
         if is_equal {
@@ -262,7 +266,7 @@ impl Replica {
         let Some(poll) = leading.poll_mut() else { return };
         poll.record(from, answer);
         // A learner that was still synchronizing has passed the zxid of the poll.
-        let is_late = poll.zxid < answer.zxid && answer.zxid <= self.zab.committed();
+        let is_late = poll.zxid < answer.zxid && answer.zxid <= self.zab.last_logged();
         leading.request(if is_late { Due::Poll } else { Due::Review });
     }
 

@@ -98,8 +98,8 @@ impl Replica {
     }
 
     fn start_poll(&mut self, outputs: &mut Vec<Output>) {
-        // No server has applied more, and each link has the commits up to here.
-        let zxid = self.zab.committed();
+        // No server has applied more. A follower may have passed this leader's last commit.
+        let zxid = self.zab.last_logged();
         let links = self.zab.learners_with(Capabilities::DIGESTS);
         outputs.extend(links.values().map(|link| send(*link, DigestMessage::Poll { zxid })));
         self.digests.leading.become_polling(DigestPoll::new(zxid, self.config.zab.id, links));
@@ -126,6 +126,8 @@ impl Replica {
         }
         if has_wrong_quorum && self.verdict().is_some() {
             self.trust_tree(outputs);
+            // This poll may have ended the verdicts of the others. The next one then decides.
+            self.digests.leading.request(Due::Poll);
         }
     }
 

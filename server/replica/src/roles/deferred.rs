@@ -3,6 +3,9 @@
 //! Each response follows the proposals that were in flight when its request arrived, and precedes
 //! all later ones. The response to a `sync` also waits until a quorum has confirmed the leader. The
 //! commit of a later proposal is such a confirmation, so it never has to wait for a `sync`.
+//!
+//! A follower that commits early gets its response as soon as that is confirmed, with the zxid of
+//! its place. The EARLYCOMMIT of a later proposal confirms that follower's `sync` too.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -132,7 +135,8 @@ mod tests {
         let (links, zxids) = ([LinkId(1), LinkId(2)], (1..=200_000).map(Zxid));
         for after in zxids.clone() {
             for link in links {
-                deferred.push_message(link, Barrier { after, round: None }, PeerMessage::Sync);
+                let message = PeerMessage::Sync { after: None };
+                deferred.push_message(link, Barrier { after, round: None }, message);
             }
         }
         for zxid in zxids {

@@ -9,6 +9,7 @@ use jute::quorum::SessionTouch;
 use tree::DataTree;
 use zab::{LinkId, Zxid};
 
+use crate::io::Revalidation;
 use crate::request::{Client, Connect, SessionId};
 use crate::sessions::forwarded::ForwardedWrites;
 use crate::sessions::lease::LeaseRequest;
@@ -30,6 +31,8 @@ pub struct LearnerState {
     syncs_due: VecDeque<(Zxid, Client, i32)>,
     /// The pending revalidations. The leader answers them in order.
     pub(crate) revalidations: VecDeque<(Client, Connect)>,
+    /// The leader's responses to those, each with the zxid that must be applied first.
+    pub(crate) revalidations_due: VecDeque<(Zxid, Revalidation)>,
     /// The sessions that were active since the last report.
     touched: BTreeMap<SessionId, Login>,
     /// The timeouts, in milliseconds, that this server has negotiated and that the tree lacks. An
@@ -48,6 +51,7 @@ impl LearnerState {
             syncs: VecDeque::new(),
             syncs_due: VecDeque::new(),
             revalidations: VecDeque::new(),
+            revalidations_due: VecDeque::new(),
             touched: BTreeMap::new(),
             granted: BTreeMap::new(),
         }

@@ -17,6 +17,9 @@ pub enum Received {
     Partial,
     /// No more input is accepted now. The connection waits for responses or for capacity.
     Blocked,
+    /// The connect request waits for a transaction. The caller repeats it after the core's next
+    /// output.
+    AheadOfTree,
 }
 
 /// What a connection can do next.

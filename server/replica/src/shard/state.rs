@@ -89,6 +89,8 @@ pub(super) struct ShardState {
     /// The state of the few connections with 64-bit xids.
     pub(super) long_xids: BTreeMap<ConnectionId, LongXids>,
     pub(super) proxies: Proxies,
+    /// Since when each connect request has waited that was ahead of the tree.
+    pub(super) ahead_since: BTreeMap<ConnectionId, Micros>,
 
     // The limits, and the usage of each limited resource.
     pub(super) limits: Limits,
@@ -132,6 +134,7 @@ impl ShardState {
             now: Micros::default(),
             spare_output: SpareBuffer::default(),
             long_xids: BTreeMap::new(),
+            ahead_since: BTreeMap::new(),
             proxies: Proxies { recent: usage.recent_changes.clone(), ..Proxies::default() },
             limits,
             admission: Admission::new(&limits, &usage, id.0.into()),

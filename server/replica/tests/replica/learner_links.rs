@@ -108,7 +108,9 @@ fn touch() -> PeerMessage {
 
 #[test]
 fn link_is_closed_on_any_message_before_the_handshake() {
-    for message in [create_session, set_data_as_super, revalidate, touch, || PeerMessage::Sync] {
+    for message in
+        [create_session, set_data_as_super, revalidate, touch, || PeerMessage::Sync { after: None }]
+    {
         let mut leader = start_leader();
         leader.receive(message());
         let outputs = format!("{:?}", leader.outputs);
@@ -122,7 +124,9 @@ fn link_is_closed_on_any_message_before_the_handshake() {
 
 #[test]
 fn unsynced_learner_cannot_forward_requests() {
-    for message in [create_session, set_data_as_super, revalidate, || PeerMessage::Sync] {
+    for message in
+        [create_session, set_data_as_super, revalidate, || PeerMessage::Sync { after: None }]
+    {
         let mut leader = start_leader();
         leader.start_handshake();
         leader.receive(message());

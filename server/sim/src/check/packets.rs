@@ -79,7 +79,9 @@ impl Check {
             | Message::Inform { .. }
             | Message::InformAndActivate { .. } => sent >= HandshakeStage::Plan,
             Message::Ping { .. } => sent >= HandshakeStage::NewLeader,
-            Message::Heartbeat { .. } => sent == HandshakeStage::UpToDate,
+            Message::Heartbeat { .. } | Message::EarlyCommit { .. } => {
+                sent == HandshakeStage::UpToDate
+            }
         };
         it.sent = stage_after(sent, message);
         if !is_legal {
@@ -211,6 +213,7 @@ fn stage_after(sent: HandshakeStage, message: &Message) -> HandshakeStage {
         | Message::Run(_)
         | Message::Propose { .. }
         | Message::Commit { .. }
+        | Message::EarlyCommit { .. }
         | Message::Heartbeat { .. }
         | Message::Common { .. }
         | Message::CommitAndActivate { .. }

@@ -281,6 +281,16 @@ impl World {
         host: usize,
         mut input: Input,
     ) -> (Vec<Input>, Option<ShardOutput>) {
+        if self.injected_bug == Some(InjectedBug::ObserverConfirmsSync)
+            && let Some(link) = self.sync_of_observer(host, &input)
+        {
+            self.send_packet(host, link, &PeerMessage::Sync { after: None });
+            return (Vec::new(), None);
+        }
+        let forged = self.forge_early_commits(host, &input);
+        if !forged.is_empty() {
+            return ([input].into_iter().chain(forged).collect(), None);
+        }
         let is_one_missing =
             self.check.members.voters().any(|host| self.hosts[host].process.is_none());
         let is_deposed_leader = self.check.is_deposed(host) && self.check.leads(host).is_some();

@@ -330,10 +330,14 @@ impl World {
                         return;
                     }
                 }
-                PeerMessage::Revalidated { session, valid, .. }
+                PeerMessage::Revalidated { result, .. }
                     if injected_bug == InjectedBug::SessionUnknownUntilDurable =>
                 {
-                    *valid &= process.tree.read().session_timeout_ms(session.0).is_some();
+                    let tree = process.tree.read();
+                    result.valid &= tree.session_timeout_ms(result.session.0).is_some();
+                }
+                PeerMessage::Sync { after } if injected_bug == InjectedBug::SyncBeforeOwnFsync => {
+                    *after = None;
                 }
                 _ => {}
             }
@@ -360,7 +364,7 @@ impl World {
         self.send_packet(host, link, &message);
     }
 
-    fn send_packet(&mut self, host: usize, link: LinkId, message: &PeerMessage) {
+    pub(super) fn send_packet(&mut self, host: usize, link: LinkId, message: &PeerMessage) {
         // Only the handshake needs the id, because the simulator assigns the ids itself.
         let is_handshake = matches!(message, PeerMessage::Zab(Message::LearnerInfo { .. }));
         let ensemble = self.ensemble_id(host).filter(|_| is_handshake);

@@ -20,7 +20,7 @@ impl World {
         self.trace.line(self.now, || format!("the failure timeout is {timeout_ms} ms"));
     }
 
-    /// Sometimes gives a starting server another timeout and no lease updates, in a mixed run.
+    /// Sometimes gives a starting server another timeout and fewer capabilities, in a mixed run.
     pub(super) fn vary_failure_timeout(&mut self, config: &mut zab::Config) {
         if !self.mixes_failure_timeouts || self.random.one_in(2) {
             return;

@@ -134,7 +134,8 @@ impl World {
                     let takes_us = segment.takes_us(bandwidth);
                     channel.in_flight.push_back(segment);
                     channel.is_busy = takes_us > 0;
-                    let delay = takes_us + self.random.within(self.profile.delay_us);
+                    let delay =
+                        takes_us + self.random.within(self.profile.delay_between_us(from, to));
                     let at = channel.arrival(self.now, delay);
                     self.schedule(at, Event::Packet { connection, side });
                     if takes_us > 0 {
@@ -422,7 +423,8 @@ impl World {
         let (generation, channel) = (pair.generation, &mut pair.channels[side]);
         if let Some(message) = channel.queue.take_next(ensemble) {
             channel.in_flight.push_back(message);
-            let at = channel.arrival(self.now, self.random.within(self.profile.delay_us));
+            let delay = self.random.within(self.profile.delay_between_us(key.0, key.1));
+            let at = channel.arrival(self.now, delay);
             self.schedule(at, Event::Election { pair: key, side, generation });
         }
     }

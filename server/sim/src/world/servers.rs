@@ -196,6 +196,10 @@ impl World {
                 *capabilities = capabilities.union(zab::Capabilities::DIGESTS);
             }
         }
+        if self.wrong_trees.earlier_releases.contains(&host) {
+            let names = config.zab.capabilities.names().filter(|name| *name != "early-commit");
+            config.zab.capabilities = zab::Capabilities::from_names(names);
+        }
         self.draw_reconfig_key(host, &mut config, recovered);
         self.draw_passwords(host, &mut config, recovered);
         if self.injected_bug == Some(InjectedBug::AnswersWithoutLease) {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod failover;
+mod zones;
 
 mod empty_voters;
 mod injected_bugs;

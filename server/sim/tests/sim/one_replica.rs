@@ -119,8 +119,8 @@ impl Core {
         let of = |output: &Output| match output {
             Output::Peer(PeerTask::Send {
                 link,
-                message: PeerMessage::Revalidated { session, valid, .. },
-            }) if *link == to => Some((*session, *valid)),
+                message: PeerMessage::Revalidated { result, .. },
+            }) if *link == to => Some((result.session, result.valid)),
             _ => None,
         };
         self.outputs.iter().filter_map(of).collect()
@@ -353,8 +353,7 @@ fn learner_reports_sessions_that_it_has_not_applied_yet() {
     let (mut learner, link) = Core::following();
     let session = SessionId(0x0300_0000_0000_0001);
     learner.connect(client(9), session);
-    let message =
-        PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false };
+    let message = revalidated_as_alive(session);
     learner.handle(Input::Message { link, message });
     learner.handle(Input::Touched { sessions: vec![session], without_login: Vec::new() });
     learner.receive(link, Message::Ping { zxid: Zxid::ZERO, sessions: Bytes::new() });
@@ -383,8 +382,7 @@ fn request_is_not_answered_by_an_older_one_with_the_same_xid() {
     learner.receive(link, Message::Propose { zxid: old, payload });
     // The client reconnects here and uses xid 1 again.
     learner.connect(client(9), session);
-    let message =
-        PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false };
+    let message = revalidated_as_alive(session);
     learner.handle(Input::Message { link, message });
     assert_eq!(learner.session_of(client(9)), session);
     learner.handle(Input::Request {
@@ -416,8 +414,7 @@ fn learner_does_not_forward_malformed_requests() {
     let whole = create(session, 1, "/a");
     let (here, mut sent) = (client(1), 0);
     server.connect(here, session);
-    let message =
-        PeerMessage::Revalidated { session, valid: true, checked: None, is_executed: false };
+    let message = revalidated_as_alive(session);
     server.handle(Input::Message { link, message });
     for cut in 0..whole.body.len() {
         for op in [OpCode::Create, OpCode::Create2, OpCode::CreateTtl, OpCode::CreateContainer] {
@@ -477,4 +474,9 @@ fn second_snapshot_may_arrive_while_the_first_is_being_written() {
     learner.receive(link, Message::NewLeader { epoch: Epoch(2), config: Bytes::new() });
     learner.receive(link, Message::UpToDate);
     assert_eq!(learner.replica.status().last_delivered, second);
+}
+
+fn revalidated_as_alive(session: SessionId) -> PeerMessage {
+    let result = replica::Revalidation { session, valid: true, checked: None, is_executed: false };
+    PeerMessage::Revalidated { result, after: None }
 }

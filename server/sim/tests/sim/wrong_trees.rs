@@ -6,6 +6,7 @@ use sim::{Scenario, TreeDamage};
 use testkit::Random;
 
 use crate::failover::{scenario, seeds};
+use crate::zones::across_zones;
 
 /// The time from the next write until a wrong server answers no client.
 const VERDICT_MAX: Duration = Duration::from_secs(1);
@@ -107,6 +108,23 @@ fn wrong_server_stops_serving_only_if_a_quorum_agrees_without_it() {
     for seed in seeds(1) {
         let damages = TreeDamage::ALL.into_iter().cycle().skip(seed as usize);
         cases().into_iter().zip(damages).for_each(|(case, damage)| run_case(case, seed, damage));
+    }
+}
+
+/// The leader then always has a write in flight, and some follower is ahead of its last commit.
+#[test]
+fn wrong_server_stops_serving_under_steady_writes_across_zones() {
+    for seed in seeds(1) {
+        for (voters, is_leader) in [(3, false), (3, true), (5, false), (5, true)] {
+            let mut scenario = scenario(voters, seed, across_zones);
+            let leader = scenario.start();
+            let wrong = if is_leader { leader } else { (leader + 1) % voters };
+            scenario.damage_tree(wrong, TreeDamage::Value);
+            assert!(scenario.run_until(VERDICT_MAX, |it| it.is_judged_wrong(wrong)));
+            let right = Vec::from_iter((0..voters).filter(|it| *it != wrong));
+            assert_all_write(&mut scenario, &right);
+            assert!(right.iter().all(|server| !scenario.is_judged_wrong(*server)));
+        }
     }
 }
 

@@ -13,6 +13,8 @@ pub(super) struct Budget {
     pub(super) faults: u8,
     /// Crashes of all servers at once. Only the disks remain, so they add few states.
     pub(super) power_cuts: u8,
+    /// Crashes after which a server's disk is empty.
+    pub(super) lost_disks: u8,
     /// `None` allows every order of writes and packets. Otherwise they have one fixed order, and
     /// this many times one of them waits until nothing else is left. Faults happen at any point.
     pub(super) delays: Option<u8>,

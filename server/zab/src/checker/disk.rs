@@ -24,15 +24,21 @@ pub(super) struct Disk {
     pub(super) history: History,
     /// The start of the history, which is in a snapshot and not in the log.
     snapshot: History,
+    /// Whether the disk was emptied, and has not been synchronized since.
+    pub(super) is_lost: bool,
 }
 
 impl Disk {
+    pub(super) fn lost() -> Self {
+        Self { is_lost: true, ..Self::default() }
+    }
+
     pub(super) fn recover(&self) -> Recovered {
         Recovered {
             epochs: Epochs { accepted: self.accepted, current: self.current },
             last: self.history.last(),
             recent: self.history.entries_after(self.snapshot.last()),
-            trusted: true,
+            trusted: !self.is_lost,
             ..Recovered::default()
         }
     }
@@ -47,6 +53,7 @@ impl Disk {
             Operation::SaveEpochs(epochs) => {
                 self.accepted = epochs.accepted;
                 self.current = epochs.current;
+                self.is_lost &= epochs.current == Epoch(0);
                 Input::EpochsSaved { epochs }
             }
             Operation::Truncate(after) => {

@@ -2,6 +2,9 @@
 
 use std::cell::Cell;
 
+use crate::server::Server;
+use crate::{ServerId, Zxid};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
     /// A learner acknowledges NEWLEADER before the history and the epoch are on its disk.
@@ -18,6 +21,15 @@ pub(crate) enum Bug {
     CountsOwnEpochEarly,
     /// A leader ignores `currentEpoch` when it compares a learner's history with its own.
     ComparesOnlyZxids,
+    /// A leader counts proposals for an early commit that are not on its own disk yet.
+    AnnouncesBeforeSync,
+    /// A follower commits announced proposals that are not on its own disk yet.
+    CommitsBeforeSync,
+    /// A leader synchronizes a returning voter without regard to its announcements.
+    ForgetsAnnouncements,
+    /// It does so only for server 0, and only if its own disk did not count for the announcement.
+    /// Server 0 is then the voter whose ACK was counted, or the one that was told.
+    ForgetsCountedAcks,
 }
 
 thread_local! {
@@ -28,5 +40,14 @@ thread_local! {
 impl Bug {
     pub(crate) fn is_injected(self) -> bool {
         INJECTED.get() == Some(self)
+    }
+}
+
+/// Returns the announcement for whose commit a leader makes the returning voter `id` wait.
+pub(crate) fn remembered_announcement(announced: Zxid, leader: &Server, id: ServerId) -> Zxid {
+    match INJECTED.get() {
+        Some(Bug::ForgetsAnnouncements) => Zxid::ZERO,
+        Some(Bug::ForgetsCountedAcks) if id.0 == 0 => announced.min(leader.log.durable().get()),
+        _ => announced,
     }
 }

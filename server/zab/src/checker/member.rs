@@ -36,6 +36,8 @@ pub(super) enum Event {
     HandOff,
     /// The server starts from its disk, with this id.
     Restart(u8),
+    /// The server starts from an empty disk, with this id.
+    RestartEmpty(u8),
 }
 
 /// What an event causes outside the server.
@@ -91,7 +93,7 @@ impl Member {
         let voters = (0..SERVERS).map(|id| (ServerId(id.into()), Membership::Voter));
         let config = Config {
             id: ServerId(id.into()),
-            capabilities: Capabilities::HISTORY_CHECK,
+            capabilities: Capabilities::HISTORY_CHECK.union(Capabilities::EARLY_COMMIT),
             history_bytes_max: if bounds.reads_log { 0 } else { 1000 },
             ..Config::for_test(Ensemble::new(voters))
         };
@@ -143,6 +145,7 @@ impl Member {
         let Context { bounds, is_replay, .. } = *context;
         match event {
             Event::Restart(id) => *self = Self::start(id, disk, &bounds, &mut outputs),
+            Event::RestartEmpty(id) => *self = Self::start(id, Disk::lost(), &bounds, &mut outputs),
             Event::Decide(id) => self.peer.decide(self.now, ServerId(id.into()), &mut outputs),
             Event::Propose => _ = self.peer.propose(self.now, PAYLOAD, &mut outputs),
             _ => {}
@@ -212,7 +215,9 @@ impl Member {
             Event::Redial => self.tick(DIAL_PAUSE_MS),
             Event::Timeout => self.tick(2 * LONG_MS),
             Event::HandOff => Input::HandOff,
-            Event::Restart(_) | Event::Decide(_) | Event::Propose => return None,
+            Event::Restart(_) | Event::RestartEmpty(_) | Event::Decide(_) | Event::Propose => {
+                return None;
+            }
         })
     }
 

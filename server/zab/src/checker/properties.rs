@@ -1,5 +1,5 @@
 //! The properties that must hold in every state. A transaction counts as committed once a server
-//! has it in the state machine while it serves clients.
+//! has it in the state machine while it serves clients. That includes a follower's early commit.
 
 use super::disk::Disk;
 use super::history::History;
@@ -48,12 +48,14 @@ impl Observed {
         // A slow leader may establish its epoch after a later one has committed transactions.
         let earlier = self.committed.up_to(epoch.start());
         require(history.starts_with(earlier), Violation::LeaderLacksCommit)?;
-        let adopted = disks.iter().filter(|disk| disk.current >= epoch).count();
+        let adopted = disks.iter().filter(|disk| disk.is_lost || disk.current >= epoch).count();
         require(adopted >= 2, Violation::EpochNotOnQuorum)
     }
 
     pub(super) fn check_disks(&self, disks: [&Disk; 3]) -> Result<(), Violation> {
-        let [first, second, third] = disks.map(|disk| disk.history.0);
+        // A lost disk has no vote, so each quorum of the others must include a real copy.
+        let [first, second, third] =
+            disks.map(|disk| if disk.is_lost { u64::MAX } else { disk.history.0 });
         let on_quorum = first & second | first & third | second & third;
         require(self.committed.0 & !on_quorum == 0, Violation::CommitNotOnQuorum)
     }

@@ -7,15 +7,20 @@ use super::properties::{Observed, Violation};
 use super::search::{Failure, replay, search};
 use crate::Epoch;
 
-/// The numbers are those of [`Budget`], in the order of its fields.
+/// The numbers are the first four of [`Budget`], in the order of its fields.
 const fn bounds(
     [transactions, elections, faults, power_cuts]: [u8; 4],
     delays: Option<u8>,
 ) -> Bounds {
-    let budget = Budget { transactions, elections, faults, power_cuts, delays };
+    let budget = Budget { transactions, elections, faults, power_cuts, lost_disks: 0, delays };
     Bounds { budget, elections: Elections::AnyResult, starts_empty: false, reads_log: false }
 }
 
+const fn with_lost_disk(bounds: Bounds) -> Bounds {
+    Bounds { budget: Budget { lost_disks: 1, ..bounds.budget }, ..bounds }
+}
+
+const LOST_DISK: Bounds = with_lost_disk(bounds([2, 0, 0, 0], None));
 const ONE_FAULT: Bounds = bounds([1, 1, 1, 0], None);
 const POWER_CUTS: Bounds = bounds([2, 3, 0, 3], Some(0));
 const FIRST_EPOCH: Bounds = Bounds { starts_empty: true, ..bounds([0, 2, 3, 0], Some(0)) };
@@ -45,7 +50,7 @@ fn check(table: &[Bounds], states_max: usize) {
 fn properties_hold_within_small_bounds() {
     let from_disk = Bounds { reads_log: true, ..bounds([2, 1, 1, 0], Some(1)) };
     let votes = Bounds { elections: Elections::ByVotes, ..bounds([1, 1, 1, 0], Some(1)) };
-    check(&[ONE_FAULT, from_disk, votes, FIRST_EPOCH, POWER_CUTS], 3_000_000);
+    check(&[ONE_FAULT, from_disk, votes, FIRST_EPOCH, POWER_CUTS, LOST_DISK], 3_000_000);
 }
 
 #[test]
@@ -59,6 +64,7 @@ fn properties_hold_within_large_bounds() {
         bounds([3, 2, 0, 2], None),
         bounds([3, 3, 0, 3], Some(0)),
         bounds([2, 4, 0, 4], Some(0)),
+        with_lost_disk(bounds([2, 0, 1, 0], None)),
     ];
     // With more states, the set of their hashes doubles to 1.2 GB.
     check(&table, 58_000_000);
@@ -75,6 +81,11 @@ fn injected_bugs_are_found_within_small_bounds_and_replayed() {
         (Bug::AcceptsLearnerAhead, ONE_FAULT, Violation::CommitNotOnQuorum),
         (Bug::CountsOwnEpochEarly, ONE_FAULT, Violation::EpochNotOnQuorum),
         (Bug::ComparesOnlyZxids, POWER_CUTS, Violation::CommitNotOnQuorum),
+        (Bug::AnnouncesBeforeSync, ONE_FAULT, Violation::CommitNotOnQuorum),
+        (Bug::CommitsBeforeSync, ONE_FAULT, Violation::CommitNotOnQuorum),
+        (Bug::ForgetsAnnouncements, ONE_FAULT, Violation::CommitNotOnQuorum),
+        (Bug::ForgetsAnnouncements, LOST_DISK, Violation::CommitNotOnQuorum),
+        (Bug::ForgetsCountedAcks, ONE_FAULT, Violation::CommitNotOnQuorum),
     ] {
         INJECTED.set(Some(bug));
         let (failure, trace) = search(bounds, 3_000_000).expect_err(&format!("missed {bug:?}"));

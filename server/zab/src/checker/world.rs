@@ -36,6 +36,7 @@ pub(super) enum Action {
     ElectionTimeout(u8),
     Propose(u8),
     Crash(u8),
+    LoseDisk(u8),
     /// This link breaks.
     Break(u8),
     Timeout(u8),
@@ -142,12 +143,13 @@ impl World {
             if is_looking && by_votes {
                 add(is_idle && left.elections > 0, Action::ElectionTimeout(id));
             } else if is_looking && (is_idle || !has_fixed_order) {
-                add(left.elections > 0, Action::Lead(id));
+                add(left.elections > 0 && !summary.disk.is_lost, Action::Lead(id));
                 for leader in (0..SERVERS).filter(|it| self.leads(tables, *it)) {
                     add(self.free_link(tables, id).is_some(), Action::Follow(id, leader));
                 }
             }
             add(summary.can_propose && left.transactions > 0, Action::Propose(id));
+            add(left.lost_disks > 0, Action::LoseDisk(id));
         }
         add(left.power_cuts > 0, Action::PowerCut);
         if left.faults == 0 {
@@ -173,6 +175,7 @@ impl World {
             Action::Lead(_) | Action::ElectionTimeout(_) => left.elections -= 1,
             Action::Propose(_) => left.transactions -= 1,
             Action::PowerCut => left.power_cuts -= 1,
+            Action::LoseDisk(_) => left.lost_disks -= 1,
             Action::Crash(_) | Action::Break(_) | Action::Timeout(_) | Action::HandOff(_) => {
                 left.faults -= 1;
             }
@@ -192,6 +195,10 @@ impl World {
             Action::Crash(id) => {
                 self.network.disconnect(id, &mut tables.context.packets);
                 self.handle(tables, id, Event::Restart(id))?;
+            }
+            Action::LoseDisk(id) => {
+                self.network.disconnect(id, &mut tables.context.packets);
+                self.handle(tables, id, Event::RestartEmpty(id))?;
             }
             Action::PowerCut => {
                 self.network = Network::default();

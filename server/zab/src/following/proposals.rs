@@ -1,8 +1,10 @@
-//! Handles PROPOSAL and COMMIT on a learner, during synchronization and in the broadcast phase.
+//! Handles PROPOSAL, COMMIT and EARLYCOMMIT on a learner, during synchronization and in the
+//! broadcast phase.
 
 use bytes::Bytes;
 
 use super::{BufferedProposal, Following, PacketResult, Stage};
+use crate::capabilities::Capabilities;
 use crate::io::Output;
 use crate::server::{AvoidedLeader, Server};
 use crate::violation::LeaderViolation;
@@ -98,5 +100,37 @@ impl Following {
             }
             _ => Err(LeaderViolation::OutOfOrder { packet: "COMMIT" }),
         }
+    }
+
+    pub(super) fn on_early_commit(
+        &mut self,
+        server: &mut Server,
+        zxid: Zxid,
+        outputs: &mut Vec<Output>,
+    ) -> PacketResult {
+        let is_expected = matches!(self.stage, Stage::Broadcast { .. })
+            && self.capabilities.contains(Capabilities::EARLY_COMMIT)
+            && server.log.newest_up_to(zxid) == Some(zxid);
+        if !is_expected {
+            return Err(LeaderViolation::OutOfOrder { packet: "EARLYCOMMIT" });
+        }
+        self.announced = zxid;
+        self.commit_announced(server, outputs);
+        Ok(())
+    }
+
+    /// Commits the announced proposals that are on the local disk, and delivers what is committed.
+    pub(super) fn commit_announced(&self, server: &mut Server, outputs: &mut Vec<Output>) {
+        let zxid = self.announced.min(server.log.durable().get());
+        #[cfg(test)]
+        let zxid = if crate::checker::Bug::CommitsBeforeSync.is_injected() {
+            self.announced
+        } else {
+            zxid
+        };
+        if zxid > server.log.committed() {
+            server.commit(zxid, outputs);
+        }
+        server.log.deliver_committed(outputs);
     }
 }

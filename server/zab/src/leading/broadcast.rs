@@ -41,6 +41,9 @@ impl Leading {
                 end == server.log.committed() || self.learners.is_durable_on_quorum(server, end),
                 "a transaction is committed only when a quorum has it on disk"
             );
+            if end > server.log.committed() {
+                self.committed_at = now;
+            }
             server.commit(end, outputs);
             if change != Some(end) {
                 break;

@@ -80,6 +80,9 @@ impl Leading {
             && (awaits_voters || !self.needs_copy_to_lead(server, &target));
         for progress in self.learners.iter_mut() {
             let progress::Stage::Promised { last, committed } = progress.stage else { continue };
+            if progress.awaits_commit_after(server.log.committed()) {
+                continue;
+            }
             let is_buffered = is_apache(progress);
             let plan = plan_sync(&server.log, target.committed, last, kind_of(progress, &target));
             // The lookup also compares the size of the DIFF with that of a snapshot.

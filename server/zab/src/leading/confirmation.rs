@@ -4,6 +4,9 @@
 //! promising a later epoch. If a quorum responds to a ping that was sent after a request arrived,
 //! no later leader had committed anything at that arrival. The argument needs no clock.
 //!
+//! A voter that forwards a `sync` was following this leader after the client had sent it. For that
+//! `sync` alone, this counts as the voter's response. With three voters, no ping is needed then.
+//!
 //! One round is in flight at a time. All requests that arrive meanwhile share the next round.
 
 use bytes::Bytes;
@@ -38,6 +41,17 @@ impl Leading {
 
     pub(crate) fn is_confirmed(&self, round: ConfirmationRound) -> bool {
         round <= self.rounds.confirmed
+    }
+
+    /// Whether `round` is confirmed for a `sync` that the learner on `link` has forwarded.
+    pub(crate) fn is_confirmed_with(
+        &self,
+        server: &Server,
+        round: ConfirmationRound,
+        link: LinkId,
+    ) -> bool {
+        self.is_confirmed(round)
+            || self.is_quorum_with(server, |it| it.link == link || it.round_answered >= round)
     }
 
     /// Handles a learner's response to a ping.

@@ -93,6 +93,7 @@ impl Leading {
             progress.acked <= log.last().max(log.committed()),
             "a learner's ACK counts only for a transaction in the leader's log"
         );
+        debug_assert!(progress.announced <= self.announced, "a leader forgets no announcement");
         debug_assert!(progress.round_sent <= self.rounds.started, "only a started round is sent");
         debug_assert_eq!(
             progress.stage == progress::Stage::Informed,
@@ -102,7 +103,8 @@ impl Leading {
         match progress.stage {
             progress::Stage::Informed | progress::Stage::Promising => {}
             progress::Stage::Promised { committed, .. } => {
-                debug_assert!(committed <= log.committed(), "a leader forgets no commit");
+                let known = log.committed().max(self.announced);
+                debug_assert!(committed <= known, "a leader forgets no commit");
             }
             progress::Stage::AwaitingLookup { .. } => {
                 debug_assert!(

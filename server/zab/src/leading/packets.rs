@@ -181,8 +181,10 @@ impl Leading {
             // has not, and never counts here.
             self.discovery.on_promised_earlier(id);
         }
-        let committed = server.log.committed();
-        progress.enter(progress::Stage::Promised { last, committed }, now);
+        let committed = self.commits_relying_on(server, id);
+        if let Some(progress) = self.learners.at_link(link) {
+            progress.enter(progress::Stage::Promised { last, committed }, now);
+        }
         Ok(())
     }
 

@@ -34,7 +34,7 @@ fn any_epoch(random: &mut Random) -> Epoch {
 fn any_message(random: &mut Random) -> Message {
     let (zxid, epoch) = (any_zxid(random), any_epoch(random));
     let payload = Bytes::from_static(b"x");
-    match random.below(15) {
+    match random.below(16) {
         0 => Message::LearnerInfo {
             id: ServerId(random.below(5)),
             membership: if random.one_in(3) { Membership::Observer } else { Membership::Voter },
@@ -57,6 +57,7 @@ fn any_message(random: &mut Random) -> Message {
         11 => Message::NewLeader { epoch, config: Bytes::new() },
         12 => Message::UpToDate,
         13 => Message::Heartbeat { sent_at: u64::try_from(zxid.0).ok().map(Millis) },
+        14 => Message::EarlyCommit { zxid },
         _ => Message::Ping { zxid, sessions: Bytes::new() },
     }
 }
@@ -97,15 +98,14 @@ fn valid_message(cluster: &Cluster, id: ServerId, link: LinkId, sent: u64) -> Me
     let last = status.last_logged;
     let next = if last.epoch() == epoch { last.next() } else { Zxid::new(epoch, 1) };
     let payload = Bytes::from_static(b"x");
+    let capabilities = Capabilities::HEARTBEATS.union(Capabilities::EARLY_COMMIT);
     match (link.is_dialed(), sent) {
-        (true, 0) => Message::LeaderInfo {
-            epoch: Epoch(epoch.0 + 1),
-            capabilities: Capabilities::HEARTBEATS,
-        },
+        (true, 0) => Message::LeaderInfo { epoch: Epoch(epoch.0 + 1), capabilities },
         (true, 1) => Message::Diff { to: last },
         (true, 2 | 5) => Message::Propose { zxid: next, payload },
         (true, 3) => Message::NewLeader { epoch, config: Bytes::new() },
         (true, 4) => Message::UpToDate,
+        (true, sent) if sent % 4 == 0 => Message::EarlyCommit { zxid: last },
         (true, sent) if sent % 2 == 0 => Message::Commit { zxid: last },
         (true, _) => Message::Propose { zxid: next, payload },
         (false, 0) => Message::LearnerInfo {
@@ -113,7 +113,7 @@ fn valid_message(cluster: &Cluster, id: ServerId, link: LinkId, sent: u64) -> Me
             membership: Membership::Voter,
             accepted: epoch,
             config_version: 0,
-            extensions: Extensions { capabilities: Capabilities::HEARTBEATS, session_grace_ms: 0 },
+            extensions: Extensions { capabilities, session_grace_ms: 0 },
         },
         (false, 1) => Message::AckEpoch { current: Some(Epoch(0)), last: Zxid::ZERO },
         (false, 2) => Message::Ack { zxid: epoch.start() },
@@ -126,7 +126,10 @@ fn run(seed: u64) -> usize {
     let mut random = Random::new(seed);
     let garbage_in = [2, 8, 40][random.below(3) as usize];
     let mut sent: BTreeMap<LinkId, u64> = BTreeMap::new();
-    let mut cluster = Cluster::new(3, 0, |config| config.failure_timeout_ms = seed % 2 * 500);
+    let mut cluster = Cluster::new(3, 0, |config| {
+        config.failure_timeout_ms = seed % 2 * 500;
+        config.capabilities = Capabilities::EARLY_COMMIT;
+    });
     let id = ServerId(1);
     for other in [2, 3] {
         cluster.server(ServerId(other)).fake = true;

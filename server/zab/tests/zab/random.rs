@@ -48,6 +48,9 @@ impl Run {
         for server in cluster.servers.values_mut() {
             let has_heartbeats = seed % 4 >= 2 || seed % 4 == 1 && random.one_in(2);
             server.config.failure_timeout_ms = if has_heartbeats { 1500 } else { 0 };
+            if seed % 3 == 2 || seed % 3 == 1 && random.one_in(2) {
+                server.config.capabilities = zab::Capabilities::EARLY_COMMIT;
+            }
         }
         let ids = cluster.servers.keys().copied().collect();
         let changes = joiners == Joiners::Accepted;

@@ -110,6 +110,7 @@ fn new_cluster(arguments: &Arguments) -> Result<Cluster, Box<dyn Error>> {
         config.tick_ms = tick_ms;
         config.failure_timeout_ms = failure_timeout_ms;
         config.epoch_length_max = epoch_length as u32;
+        config.capabilities = zab::Capabilities::from_names(arguments.key("with"));
     });
     cluster.live = std::env::var_os("LIVE").is_some();
     Ok(cluster)
@@ -445,6 +446,11 @@ fn synchronization_scripts_pass() {
 #[test]
 fn broadcast_scripts_pass() {
     run_directory("broadcast");
+}
+
+#[test]
+fn early_commit_scripts_pass() {
+    run_directory("early_commit");
 }
 
 #[test]

@@ -87,6 +87,7 @@ pub(crate) fn message_text(message: &Message) -> String {
         Message::Propose { zxid, .. } => format!("Propose {zxid}"),
         Message::Ack { zxid } => format!("Ack {zxid}"),
         Message::Commit { zxid } => format!("Commit {zxid}"),
+        Message::EarlyCommit { zxid } => format!("EarlyCommit {zxid}"),
         Message::Run(run) => format!("{:?} {} to {}", run.kind(), run.first(), run.last()),
         Message::CommitAndActivate { zxid, leader } => {
             format!("CommitAndActivate {zxid} leader=s{leader}")
@@ -123,6 +124,7 @@ fn failover_text(event: FailoverEvent) -> String {
             format!("abandons s{leader} after {silent_ms} ms")
         }
         FailoverEvent::DiskStalled { for_ms } => format!("has waited {for_ms} ms for its disk"),
+        FailoverEvent::RejoinBlocked { voter } => format!("steps down for the return of s{voter}"),
         FailoverEvent::Superseded { by } => format!("is superseded by s{by}"),
     }
 }

@@ -7,7 +7,7 @@ use jute::keeper::XID_64_VERSION;
 use jute::moves::{EXECUTED_SESSION_ID, OUTDATED_TIMEOUT_MS, Trailer};
 use jute::request::ConnectRequest;
 use jute::response::ConnectResponse;
-use jute::{Decode, Encode, OpCode, Reader, Trailing};
+use jute::{Decode, DecodeError, Encode, OpCode, Reader, Trailing};
 use tree::DataTree;
 
 use crate::io::Input;
@@ -17,7 +17,45 @@ use crate::shard::connection::{ConnectFormat, ConnectKind, Connection, Connectio
 use crate::shard::io::ProtocolError;
 use crate::shard::state::ShardState;
 
+/// A connect request waits if its client has seen at most this many more transactions. It is the
+/// size of a leader's proposal window.
+const AHEAD_TRANSACTIONS_MAX: i64 = 10_000;
+
+/// How long it waits at least. A commit is late by at most one round trip between the servers.
+const AHEAD_WAIT_US: u64 = 200_000;
+
+/// Decodes a connect request. That of a proxy has the client's true zxid in its trailer.
+fn decode_connect(frame: &[u8]) -> Result<(ConnectRequest<'_>, Option<Trailer>), DecodeError> {
+    let reader = &mut Reader::new(frame);
+    let mut request = ConnectRequest::decode(reader)?;
+    let trailer = Trailer::parse(reader.rest());
+    request.last_zxid_seen = trailer.map_or(request.last_zxid_seen, |it| it.last_zxid_seen);
+    Ok((request, trailer))
+}
+
 impl ShardState {
+    /// Whether a connect request should wait for a transaction that its client has seen. Its
+    /// previous server may have committed that before this one, even if this one leads.
+    pub(in crate::shard) fn awaits_transaction(
+        &mut self,
+        tree: &DataTree,
+        id: ConnectionId,
+        frame: &[u8],
+    ) -> bool {
+        let Ok((request, _)) = decode_connect(frame) else { return false };
+        let ahead = request.last_zxid_seen.saturating_sub(tree.last_zxid());
+        // The renewals of the lease wake the connection, even if nothing is committed.
+        let has_leader = self.core.is_serving()
+            && !self.core.is_holding()
+            && !self.core.is_read_only()
+            && self.lease.current.is_some();
+        if !has_leader || !(1..=AHEAD_TRANSACTIONS_MAX).contains(&ahead) {
+            return false;
+        }
+        let since = self.ahead_since.entry(id).or_insert(self.now);
+        self.now.0.saturating_sub(since.0) < AHEAD_WAIT_US
+    }
+
     /// Handles the connect request.
     pub(in crate::shard) fn handshake(
         &mut self,
@@ -25,10 +63,7 @@ impl ShardState {
         connection: &mut Connection,
         frame: &Bytes,
     ) -> Result<(), ProtocolError> {
-        let reader = &mut Reader::new(frame);
-        let mut request = ConnectRequest::decode(reader)?;
-        let trailer = Trailer::parse(reader.rest());
-        request.last_zxid_seen = trailer.map_or(request.last_zxid_seen, |it| it.last_zxid_seen);
+        let (request, trailer) = decode_connect(frame)?;
         self.counters.handshakes += 1;
         self.counters.resumes += u64::from(request.session_id != 0);
         connection.last_active = self.now;

@@ -8,6 +8,7 @@
 //! | … `failure-timeout-ms=N` | Enables heartbeats and pre-votes. |
 //! | … `hold-ms=N` | Holds connections through elections. |
 //! | … `leases=1 unsynced-bytes=N` | Enables leases; lets the tree run ahead of the disk. |
+//! | … `early-commit=1` | Lets followers commit before their leader. |
 //! | … `chunk-operations=N` | Makes servers yield after N operations. |
 //! | … `reap-ms=N reap-per-minute=N never-used-ms=N` | Deletes containers and TTL znodes. |
 //! | … `ttl=1 enforce-quota=1 read-only=1 audit=1 snapshot-on-leading=1` | Enables these. |
@@ -260,6 +261,9 @@ fn parse_setup(arguments: &[Argument]) -> Outcome<Setup> {
         });
         Ok(given.unwrap_or(Ok(default))?)
     };
+    let capability = |name| -> Outcome<Capabilities> {
+        Ok(Capabilities::from_names((number(name, 0)? != 0).then_some(name)))
+    };
     Ok(Setup {
         mode: Mode::Ensemble,
         voters: number("voters", 3)?,
@@ -272,10 +276,7 @@ fn parse_setup(arguments: &[Argument]) -> Outcome<Setup> {
         snapshot_txns: u32::try_from(number("snapshot-txns", 100_000)?)?,
         snapshot_bytes: number("snapshot-bytes", u64::MAX)?,
         failure_timeout_ms: number("failure-timeout-ms", 0)?,
-        capabilities: match number("leases", 0)? {
-            0 => Capabilities::NONE,
-            _ => Capabilities::LEASES,
-        },
+        capabilities: capability("leases")?.union(capability("early-commit")?),
         joiners: number("joiners", 0)?,
         features: parse_features(number)?,
     })

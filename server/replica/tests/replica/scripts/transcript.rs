@@ -35,12 +35,17 @@ pub(crate) fn message_text(message: &PeerMessage) -> Option<String> {
         PeerMessage::Revalidate { session, .. } => {
             format!("REVALIDATE session {}", wire::session(session.0))
         }
-        PeerMessage::Revalidated { session, valid, .. } => {
-            let word = if *valid { "alive" } else { "gone" };
-            format!("REVALIDATE session {}: {word}", wire::session(session.0))
+        PeerMessage::Revalidated { result, after } => {
+            let word = if result.valid { "alive" } else { "gone" };
+            let session = wire::session(result.session.0);
+            format!("REVALIDATE session {session}: {word}{}", barrier_text(*after))
         }
-        PeerMessage::Sync => "SYNC".to_owned(),
+        PeerMessage::Sync { after } => format!("SYNC{}", barrier_text(*after)),
     })
+}
+
+fn barrier_text(after: Option<zab::Zxid>) -> String {
+    after.map(|zxid| format!(" after {zxid}")).unwrap_or_default()
 }
 
 /// Describes a report of a server.
