@@ -18,6 +18,7 @@ use self::pending::{Pending, PendingQueue, Responder};
 use self::set_watches::SetWatchesCursor;
 use super::io::{ConnectionStatus, Micros};
 use super::limits::permits::Permits;
+use super::limits::window::Window;
 use super::limits::{IDENTITY_BYTES_MAX, Limits, Load};
 use super::stats::ConnectionTraffic;
 use crate::buffers::output_buffer::OutputBuffer;
@@ -89,13 +90,14 @@ pub(crate) struct Connection {
     /// The SASL exchange in progress.
     pub(super) sasl: Option<Box<sasl::Exchange>>,
     pub(super) pending: PendingQueue,
+    pub(super) window: Option<Box<Window>>,
     pub(super) permits: Permits,
     /// The size of the input that the last `receive` call left unprocessed.
     pub(super) input_bytes: u32,
     /// The size of the buffers that the caller keeps for the connection's TLS records.
     pub(super) transport_bytes: u32,
     /// The progress of the first pending request, if it is a large `setWatches`.
-    pub(super) set_watches: Option<SetWatchesCursor>,
+    pub(super) set_watches: Option<Box<SetWatchesCursor>>,
     pub(super) output: OutputBuffer,
     /// The size of the unwritten output up to the end of its last response.
     pub(super) response_bytes: u32,
@@ -145,6 +147,7 @@ impl Connection {
             has_long_xids: false,
             sasl: None,
             pending: PendingQueue::default(),
+            window: None,
             permits: Permits::default(),
             input_bytes: 0,
             transport_bytes: 0,
@@ -216,12 +219,24 @@ impl Connection {
         match self.state {
             ConnectionState::New | ConnectionState::Ready => {
                 let may_wait = self.pending.is_empty()
-                    || self.pending.load().is_below(limits.pending_per_connection)
+                    || self.pending.load().is_below(self.pending_max(limits, server_load))
                         && server_load.is_below(limits.pending_per_server)
                         && !self.pending.is_blocked();
                 may_wait && self.output.len() < limits.output_bytes_max && !self.permits.is_queued
             }
             ConnectionState::Handshaking(..) | ConnectionState::Closing => false,
+        }
+    }
+
+    /// Returns the limit on the pending requests. The window applies only while half of the
+    /// server's bytes are free, which leaves those to the other connections.
+    fn pending_max(&self, limits: &Limits, server_load: Load) -> Load {
+        let fixed = limits.pending_per_connection;
+        match &self.window {
+            Some(window) if server_load.bytes < limits.pending_per_server.bytes / 2 => {
+                Load { bytes: fixed.bytes.max(window.bytes_max), ..fixed }
+            }
+            _ => fixed,
         }
     }
 

@@ -13,6 +13,7 @@
 //! | Resource | Limit | At the limit | Module |
 //! |---|---|---|---|
 //! | All requests | `pending_per_connection`, `pending_per_server` | stop reading | `admission` |
+//! | Requests on a long link | twice the rate times the round trip | stop reading | `window` |
 //! | Large requests | `upload_bytes`, `pending_per_server` | stop reading | `permits` |
 //! | Responses of a connection | `output_bytes_max` | stop reading | `shard::connection` |
 //! | Watches, output and input | `connection_bytes` | close the largest | `shard::enforcement` |
@@ -56,6 +57,8 @@ pub(super) mod usage;
 pub(super) mod permits;
 
 pub(super) mod admission;
+
+pub(super) mod window;
 
 pub(super) mod memory_growth;
 
@@ -103,6 +106,7 @@ pub struct Limits {
     /// The limits of one `multiRead`.
     pub multi_read: MultiReadLimits,
     /// The limit on one connection's pending requests. At the limit, the connection is not read.
+    /// Its bytes grow with the round trip between the servers.
     pub pending_per_connection: Load,
     /// The limit on the pending requests of the whole server. At the limit, each connection may
     /// still have one, so that none starves.

@@ -9,6 +9,7 @@ mod costly_writes;
 mod large_reads;
 mod large_requests;
 mod learner_links;
+mod long_link;
 mod old_versions;
 mod paused_server;
 mod protocol_conformance;

@@ -32,7 +32,7 @@ pub(crate) fn large_set_watches_op(frame: &[u8]) -> Option<OpCode> {
     op.filter(|op| matches!(op, OpCode::SetWatches | OpCode::SetWatches2))
 }
 
-/// The position in a `setWatches` request. It is small, because every connection has room for one.
+/// The position in a `setWatches` request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SetWatchesCursor {
     /// The last zxid that the client has seen.

@@ -61,7 +61,11 @@ impl ShardState {
         if connection.pending.first().is_some_and(is_request)
             && let Some(Pending::Write { request, arrived, .. }) = self.dequeue(connection)
         {
-            self.latency.add_write(self.now.0.saturating_sub(arrived.0));
+            let took_us = self.now.0.saturating_sub(arrived.0);
+            self.latency.add_write(took_us);
+            if took_us < self.round_trip_us.unwrap_or(u64::MAX) && self.is_replicated(&outcome) {
+                self.round_trip_us = Some(took_us);
+            }
             self.respond_to_write(tree, connection, &request, zxid, &outcome);
             return self.advance(tree, connection);
         }
@@ -75,6 +79,12 @@ impl ShardState {
             Pending::Write { response, .. } => *response = Some(Box::new((zxid, outcome))),
             Pending::Read { .. } => unreachable!("the search matches only writes"),
         }
+    }
+
+    /// Whether `outcome` has needed other servers. Closing a local session does not.
+    fn is_replicated(&self, outcome: &Outcome) -> bool {
+        !self.limits.is_standalone
+            && matches!(outcome, Outcome::Txn(it) if !matches!(it, TxnResult::CloseSession))
     }
 
     /// Handles the core's responses to the oldest delegated reads, and sends those that are now in

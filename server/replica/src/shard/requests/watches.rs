@@ -200,7 +200,7 @@ impl ShardState {
                 let cursor = connection
                     .set_watches
                     .take()
-                    .map_or_else(|| SetWatchesCursor::new(op, body), Ok);
+                    .map_or_else(|| SetWatchesCursor::new(op, body), |saved| Ok(*saved));
                 cursor
                     .and_then(|cursor| self.set_watches(tree, connection, cursor, body, zxid))
                     .map(|()| None)
@@ -239,9 +239,8 @@ impl ShardState {
         let Some(Pending::Read { frame, .. }) = connection.pending.first() else { return false };
         let Some(op) = large_set_watches_op(frame) else { return false };
         let body = frame.slice(REQUEST_HEADER_BYTES..);
-        let Ok(mut cursor) =
-            connection.set_watches.map_or_else(|| SetWatchesCursor::new(op, &body), Ok)
-        else {
+        let saved = connection.set_watches.as_deref().copied();
+        let Ok(mut cursor) = saved.map_or_else(|| SetWatchesCursor::new(op, &body), Ok) else {
             return false;
         };
         let end = cursor.offset() + SET_WATCHES_CHUNK_BYTES;
@@ -251,7 +250,7 @@ impl ShardState {
             if self.rearm(tree, connection, list, &path, cursor.since, tree.last_zxid()).is_err() {
                 return false;
             }
-            connection.set_watches = Some(cursor);
+            connection.set_watches = Some(Box::new(cursor));
         }
         true
     }
