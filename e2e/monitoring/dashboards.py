@@ -283,6 +283,16 @@ ENSEMBLE_ROWS = {
                 6,
             ),
         ),
+        if_empty(
+            "Needs a leader and a second server",
+            graph(
+                "Round trips",
+                "From the leader to each other server, and back. A write takes at least one of them.",
+                "s",
+                {"{{pod}} to server {{id}}": "zab_peer_round_trip_seconds{@}"},
+                24,
+            ),
+        ),
     ],
     "Disk": [
         graph(

@@ -23,6 +23,7 @@
 //! [`CoreHandle::run_pending_work`] resumes work that did not fit into one time slice.
 
 mod proposals;
+mod round_trips;
 mod write_sizes;
 
 mod meter;

@@ -84,6 +84,13 @@ impl Links {
         }
     }
 
+    /// Heals all links, and delays those between zones. A member's zone is its id modulo 3.
+    pub fn delay_between_zones(&self, delay: Duration) {
+        for ((from, to), switch) in &self.switches {
+            switch.set(if from % 3 == to % 3 { Link::Healthy } else { Link::Delayed(delay) });
+        }
+    }
+
     /// Sets all links to [`Link::Healthy`].
     pub fn heal(&self) {
         self.switches.values().for_each(|switch| switch.set(Link::Healthy));

@@ -12,6 +12,7 @@ use replica::{Input, LogTask, Now, PeerMessage, PeerTask, Report, ShardOutput};
 use zab::{AppendId, LinkId, Message, Phase, RunKind, ServerId, Zxid};
 
 use super::proposals::{Proposals, Times};
+use super::round_trips::RoundTrips;
 use super::write_sizes;
 use crate::monitoring::status::{FailoverCause, FailoverTracker, LinkQueue, Replication, Role};
 use crate::runtime::timing::{Summary, Timing};
@@ -57,6 +58,7 @@ pub(super) struct Meter {
     is_up_to_date: bool,
     learners: BTreeMap<LinkId, ServerId>,
     syncing_learners: BTreeMap<LinkId, SyncKind>,
+    round_trips: RoundTrips,
     proposals: Proposals,
     measured: Progress,
     /// The newest zxid for which a commit was sent or received.
@@ -81,6 +83,7 @@ impl Meter {
             is_up_to_date: false,
             learners: BTreeMap::new(),
             syncing_learners: BTreeMap::new(),
+            round_trips: RoundTrips::default(),
             proposals: Proposals::default(),
             measured: Progress::default(),
             committed: Zxid::ZERO,
@@ -101,6 +104,7 @@ impl Meter {
             },
             last_failover: self.failovers.last(),
             link_queues: link_queues.into_iter().filter_map(of_learner).collect(),
+            round_trips: self.round_trips.latest(),
             ..self.stats.clone()
         }
     }
@@ -197,6 +201,9 @@ impl Meter {
                 self.is_up_to_date = false;
             }
             Message::UpToDate => self.is_up_to_date = true,
+            Message::Ping { .. } | Message::Heartbeat { .. } => {
+                self.round_trips.on_received(link, message);
+            }
             _ => {}
         }
     }
@@ -221,10 +228,20 @@ impl Meter {
                 Message::Diff { .. } | Message::Trunc { .. } => {
                     self.on_sync_started(*link, SyncKind::Diff);
                 }
-                Message::UpToDate => self.on_sync_ended(*link),
+                Message::UpToDate => {
+                    self.on_sync_ended(*link);
+                    // A learner ignores the pings that it gets during its synchronization.
+                    if let Some(learner) = self.learners.get(link) {
+                        self.round_trips.add(*link, *learner);
+                    }
+                }
+                Message::Ping { .. } | Message::Heartbeat { .. } => {
+                    self.round_trips.on_sent(*link, message);
+                }
                 _ => {}
             },
             PeerTask::SendSnapshot { link, .. } => self.on_sync_started(*link, SyncKind::Snap),
+            PeerTask::Dial { link, leader, .. } => self.round_trips.add(*link, *leader),
             PeerTask::Close { link, .. } => self.on_link_closed(*link),
             _ => {}
         }
@@ -232,6 +249,7 @@ impl Meter {
 
     fn on_link_closed(&mut self, link: LinkId) {
         self.learners.remove(&link);
+        self.round_trips.remove(link);
         self.on_sync_ended(link);
     }
 

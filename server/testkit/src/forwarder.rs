@@ -34,6 +34,8 @@ pub enum Link {
     Silent,
     /// Data is delayed to this many Mbit/s on each connection.
     Limited(u32),
+    /// Each read is held for this long. Data that waits behind it takes up to twice as long.
+    Delayed(Duration),
 }
 
 /// Sets the [`Link`] of all directions and forwarders that have a clone of it.
@@ -193,6 +195,9 @@ async fn copy(
         bytes.clear();
         let read = from.read_buf(&mut bytes).await;
         let link = switch.wait_until(|link| *link != Link::Silent).await;
+        if let Link::Delayed(delay) = link {
+            sleep(delay).await;
+        }
         while filter.as_mut().is_some_and(|passes| !passes(&mut bytes)) {
             sleep(RETRY_INTERVAL).await;
         }

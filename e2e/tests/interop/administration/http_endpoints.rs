@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use client::{Acl, CreateMode, Watch};
+use e2e::kubernetes::lab::series;
 use e2e::local::clients::Clients;
 use e2e::local::ensemble::Ensemble;
 use e2e::local::server::Kind::Zab;
@@ -38,6 +39,20 @@ fn promtool_accepts_the_metrics_of_every_role() {
     }
     roles.sort();
     assert_eq!(roles, ["follower", "follower", "leader"]);
+}
+
+#[test]
+fn leader_and_followers_report_the_round_trips_between_them() {
+    let mut ensemble = Ensemble::with_links("http-round-trips", &[Zab; 3]).unwrap();
+    ensemble.links().delay_between_zones(Duration::from_millis(10));
+    let leader = ensemble.serve(&[1, 2, 3]).unwrap();
+    let follower = leader % 3 + 1;
+    for (from, to) in [(leader, follower), (follower, leader)] {
+        let name = format!("zab_peer_round_trip_seconds{{id=\"{to}\"}}");
+        let read = || Ok(series(&ensemble.running(from)?.http_get("/metrics")?.1, &name));
+        let seconds = poll_for(TIMEOUT, &name, read).unwrap();
+        assert!(seconds >= 0.02, "{name} is {seconds} on server {from}");
+    }
 }
 
 #[test]

@@ -149,6 +149,16 @@ pub(super) const REPLICATION: &[Series] = &[
     .labels(&["id"])
     .on(Scope::Leader),
     Series::new(
+        "zab_peer_round_trip_seconds",
+        Gauge,
+        "Latest round trip from the leader to each learner, or from a learner to its leader, \
+         including the wait behind other packets. Absent under an Apache ZooKeeper leader.",
+        |it, _| {
+            by_label(it.replication.round_trips.iter().map(|(id, took)| (id, took.as_secs_f64())))
+        },
+    )
+    .labels(&["id"]),
+    Series::new(
         "zab_elections_total",
         Counter,
         "Leader elections that this process has taken part in.",

@@ -64,6 +64,8 @@ pub struct Replication {
     pub age_when_acked: BTreeMap<ServerId, Timing>,
     /// The send queue of each connected learner.
     pub link_queues: BTreeMap<ServerId, LinkQueue>,
+    /// The latest round trip to each connected learner, or to the leader.
+    pub round_trips: BTreeMap<ServerId, Duration>,
     /// The members with which this server has no election connection, or `None` while its peer
     /// ports are closed.
     pub unconnected: Option<Vec<ServerId>>,
