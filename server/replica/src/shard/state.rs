@@ -204,8 +204,11 @@ impl ShardState {
         to: &mut Connection,
         message: &moves::Message<'_>,
     ) -> usize {
+        let may_return =
+            matches!(message, moves::Message::GoAway(_)) && !self.proxies.shed.contains(&to.id);
+        let zxid = if may_return { moves::MAY_RETURN_ZXID } else { 0 };
         let before = to.output.allocated_bytes();
-        to.output.response(moves::XID, 0, |body| {
+        to.output.response(moves::XID, zxid, |body| {
             message.encode(body.out);
             Ok(())
         });

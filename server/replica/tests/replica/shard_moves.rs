@@ -324,6 +324,20 @@ fn server_that_is_cut_off_ends_with_its_progress_in_place_of_closing() {
     }
 }
 
+/// The proxy of release 0.9.0 ignores the header's zxid, and rejects any other change.
+#[test]
+fn go_away_lets_the_session_return_after_a_drain_but_not_after_a_rebalance() {
+    let (mut drained, mut rebalanced) = (proxied(GLOBAL), proxied(GLOBAL));
+    drained.on_core(ShardOutput::Draining);
+    assert_eq!(rebalanced.shard.shed(1, false), 1);
+    for (mut it, zxid) in [(drained, moves::MAY_RETURN_ZXID), (rebalanced, 0)] {
+        it.receive(CLIENT, &mut BytesMut::new()).unwrap();
+        let (header, body) = it.responses(CLIENT).pop().unwrap();
+        assert_eq!((header.zxid, header.err), (zxid, 0));
+        assert_eq!(&body[..], b"\0\0\0\x01\0\0\0\0\0\0\0\x01\0\0");
+    }
+}
+
 #[test]
 fn local_session_gets_no_go_away() {
     let mut it = proxied(SessionId(6));
