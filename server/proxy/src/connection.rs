@@ -45,6 +45,8 @@ struct Connection {
     address: String,
     /// The servers that the current search has tried.
     tried: Vec<String>,
+    /// The nearer server for which the next dial is.
+    nearer: Option<String>,
     timer: Pin<Box<Sleep>>,
 }
 
@@ -62,6 +64,7 @@ pub(crate) async fn serve(proxy: Arc<Proxy>, number: u64, client: TcpStream) {
         silent: None,
         address: String::new(),
         tried: Vec::new(),
+        nearer: None,
         timer: Box::pin(sleep(Duration::ZERO)),
     };
     let close = poll_fn(|context| connection.poll(context)).await;
@@ -150,7 +153,13 @@ impl Connection {
         let (upstream, dialer) = (self.proxy.upstream(), self.proxy.dialer.clone());
         let silent = self.silent.as_ref().filter(|_| self.relay.wants_silent_server_input());
         let silent = silent.map(|(address, _)| address);
-        let address = self.proxy.choose(&upstream, &mut self.tried, is_first, silent);
+        let address = if let Some(nearer) = self.nearer.take() {
+            self.tried.push(nearer.clone());
+            nearer
+        } else {
+            let prefers_near = self.relay.prefers_near_servers();
+            self.proxy.choose(&upstream, &mut self.tried, is_first, silent, prefers_near)
+        };
         self.address.clone_from(&address);
         self.server = Server::Dialing(Box::pin(async move {
             let mut random = [0; 16];
@@ -219,6 +228,9 @@ impl Connection {
                 if self.relay.is_granted() && !was_granted {
                     self.proxy.owners.lock().on_granted(self.number, &self.relay);
                 }
+                // A server reports its progress a few times a second, so this needs no timer.
+                let find = || self.proxy.servers.lock().nearer(now_ms, &self.address);
+                self.nearer = self.relay.move_nearer(now_ms, find);
             }
             Poll::Ready(Err(error)) => {
                 tracing::debug!(server = self.address, %error, "server connection ended");

@@ -9,7 +9,7 @@ mod stats;
 mod state;
 
 mod connection;
-mod readiness;
+mod probes;
 
 mod listener;
 

@@ -20,6 +20,13 @@ impl Proxy {
         listener: TcpListener,
         connections_max: usize,
     ) -> Infallible {
+        tokio::select! {
+            never = self.accept(listener, connections_max) => never,
+            never = self.measure_distances() => never,
+        }
+    }
+
+    async fn accept(self: &Arc<Self>, listener: TcpListener, connections_max: usize) -> Infallible {
         let mut number = 0;
         loop {
             number += 1;

@@ -39,7 +39,7 @@ pub struct Proxy {
     pub(crate) owners: Mutex<Owners>,
     pub(crate) dialer: client::Dialer,
     upstream: Mutex<Arc<Upstream>>,
-    servers: Mutex<Servers<String>>,
+    pub(crate) servers: Mutex<Servers<String>>,
 }
 
 impl Proxy {
@@ -83,13 +83,21 @@ impl Proxy {
         tried: &mut Vec<String>,
         is_first: bool,
         silent: Option<&String>,
+        prefers_near: bool,
     ) -> String {
         let mut addresses = upstream.servers.clone();
         // A single address may lead to several servers.
         addresses.retain(|it| Some(it) != silent || upstream.servers.len() == 1);
         // A learned address may be another name of the silent server.
         let is_given = is_first || silent.is_some();
-        let choose = if is_given { Servers::choose } else { Servers::choose_again };
+        let is_exhausted = addresses.iter().all(|address| tried.contains(address));
+        let choose = if is_exhausted && !is_given {
+            Servers::choose_again
+        } else if prefers_near {
+            Servers::choose_near
+        } else {
+            Servers::choose
+        };
         choose(&mut self.servers.lock(), self.now_ms(), &addresses, tried).unwrap_or_default()
     }
 
@@ -104,7 +112,7 @@ impl Proxy {
     }
 
     pub(crate) fn avoid(&self, server: &str, for_ms: u64) {
-        self.servers.lock().avoid(server.to_owned(), self.now_ms() + for_ms);
+        self.servers.lock().avoid(self.now_ms(), server.to_owned(), for_ms);
     }
 }
 

@@ -44,9 +44,9 @@ pub enum Action {
         /// How long all connections should prefer other servers.
         avoid_ms: u64,
     },
-    /// Keep the connection to a silent server open, while the relay dials the other servers.
+    /// Keep the connection to a silent or distant server open, while the relay dials the others.
     SetAside {
-        /// How long all connections should prefer other servers.
+        /// How long all connections should prefer other servers. It is 0 for a distant server.
         avoid_ms: u64,
     },
     /// Drop any other server connection, and use the one that was set aside again.
@@ -56,7 +56,7 @@ pub enum Action {
     Moved {
         /// How long the client's requests waited.
         took_ms: u64,
-        /// Whether the previous server has sent no `GoAway`.
+        /// Whether the previous server has crashed or was silent.
         is_after_crash: bool,
     },
     /// Write the remaining output, and close both connections. No action follows.

@@ -28,6 +28,9 @@
 //! those requests was executed. Otherwise a crash closes the client's connection. A server that is
 //! cut off from the others ends its connections as a crash does.
 //!
+//! The relay also goes from `Relaying` to `Silent` by choice, when its caller knows a clearly
+//! nearer server ([`Servers::nearer`]). A move that is refused leaves the old connection working.
+//!
 //! # Invariants
 //! The leader ensures that a repeated request was not executed. The relay must give it the chance
 //! to check that, and must neither lose nor repeat anything itself:
@@ -51,6 +54,7 @@
 //! assertion states only what this crate's own code guarantees. Unexpected bytes from a client or a
 //! server close that one connection instead, and the order of socket events is never asserted.
 
+mod distance;
 mod io;
 mod members;
 mod reports;
@@ -70,6 +74,7 @@ mod relay;
 
 mod owners;
 
+pub use distance::Probe;
 pub use io::{Action, Close, Credentials, Reason, Settings};
 pub use owners::Owners;
 pub use relay::Relay;

@@ -3,12 +3,15 @@
 mod invariants;
 mod silence;
 
+mod nearer;
+
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
-use jute::moves::{Condition, Message, Progress, WATCH_BYTES_MAX};
+use jute::moves::{Condition, MAY_RETURN_ZXID, Message, Progress, WATCH_BYTES_MAX};
 use jute::{Decode as _, OpCode, frame};
 
+use crate::distance::Preference;
 use crate::handshake::{Answer, Handshake, Support, unsupported};
 use crate::io::{Action, Close, Credentials, Reason, Settings};
 use crate::members::{TRACKER_REQUEST, hide_client_addresses};
@@ -46,6 +49,7 @@ pub struct Relay {
     state: State,
     session: Session,
     search: Search,
+    preference: Preference,
     requests: Requests,
     /// The server's bytes that are not processed yet.
     from_server: BytesMut,
@@ -79,6 +83,7 @@ impl Relay {
             state: State::Accepting(BytesMut::new()),
             session: Session::default(),
             search: Search::default(),
+            preference: Preference::default(),
             requests: Requests::default(),
             from_server: BytesMut::new(),
             passing_bytes: 0,
@@ -279,7 +284,7 @@ impl Relay {
     pub fn on_timer(&mut self, now_ms: u64) {
         match self.state {
             _ if now_ms < self.wake_at_ms() => {}
-            State::Relaying(_) if now_ms < self.idle_at_ms() => self.set_server_aside(now_ms),
+            State::Relaying(_) if now_ms < self.idle_at_ms() => self.leave_silent_server(now_ms),
             State::Overdue { .. } => {
                 self.hang_up(AVOID_SILENT_MS);
                 let why = format!("the server stayed silent, and {EXECUTED}");
@@ -390,8 +395,11 @@ impl Relay {
         };
         if session.is_moving() {
             let took_ms = now_ms - self.search.started_ms;
-            let is_after_crash = session.is_recovering();
+            let is_after_crash = session.is_recovering() && !self.search.is_voluntary;
             session.end_move();
+            if is_after_crash {
+                self.preference = Preference::default();
+            }
             self.act(Action::Moved { took_ms, is_after_crash });
         }
         assert!(self.requests.is_unsent(), "a new server gets every unanswered request whole");
@@ -420,7 +428,7 @@ impl Relay {
                 let Some(frame) = take_frame(&mut self.from_server, WATCH_BYTES_MAX)? else {
                     return Ok(());
                 };
-                self.receive_move(now_ms, &frame[reply.header_bytes..])?;
+                self.receive_move(now_ms, reply, &frame[reply.header_bytes..])?;
             } else if !self.receive_response(reply)? {
                 return Ok(());
             }
@@ -451,7 +459,7 @@ impl Relay {
         Ok(true)
     }
 
-    fn receive_move(&mut self, now_ms: u64, body: &[u8]) -> Result<(), Close> {
+    fn receive_move(&mut self, now_ms: u64, reply: Reply, body: &[u8]) -> Result<(), Close> {
         match Message::decode_all(body)? {
             message if self.session.on_report(&message) => Ok(()),
             Message::Watches(_) => self.session.keep(body),
@@ -460,6 +468,8 @@ impl Relay {
                 let after = self.session.reports.progress.map_or(go_away.zxid, |it| it.answered);
                 self.session
                     .start_move(go_away, Condition { after, attempt: 0, is_strict: false })?;
+                let is_off = reply.zxid != MAY_RETURN_ZXID;
+                self.preference = Preference { is_off, ..Preference::default() };
                 self.leave_server(now_ms)
             }
             Message::Refused(obstacle) => Err(obstacle.into()),
@@ -494,6 +504,9 @@ impl Relay {
         self.hang_up(avoid_ms);
         let retry = match &self.state {
             State::Preparing(handshake) if handshake.has_sent_events => Err(failure),
+            State::Silent(_, silent) if silent.has_answered && !self.search.is_undecided() => {
+                Err(failure)
+            }
             State::Searching(_) | State::Silent(..) | State::Preparing(_) | State::Word(_) => {
                 self.search.retry_at_ms(now_ms, failure)
             }

@@ -46,6 +46,8 @@ pub(crate) struct Search {
     pub(crate) has_silent_close: bool,
     /// Whether a server may still pass on a connect request that the relay has given up.
     pub(crate) has_abandoned_attempt: bool,
+    /// Whether the session leaves a working server for a nearer one.
+    pub(crate) is_voluntary: bool,
     pause_ms: u64,
     refusals: u32,
 }
@@ -69,6 +71,12 @@ impl Search {
             pause_ms: PAUSE_MS_MIN,
             ..Self::default()
         }
+    }
+
+    /// Whether the leader may grant an attempt that has failed here. That would end a connection
+    /// that is set aside.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.has_silent_close || self.has_abandoned_attempt
     }
 
     /// Gives the later attempts more time, in case the network or the ensemble is only slow.

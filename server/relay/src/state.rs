@@ -14,7 +14,7 @@ pub(crate) enum State {
     /// A server has granted the session, and gets its logins and watches.
     Preparing(Box<Handshake>),
     Relaying(Support),
-    /// The session's server is silent. It keeps the session until an attempt is granted.
+    /// The session's server is silent or distant. It keeps the session until an attempt is granted.
     Silent(Attempt, Box<SilentServer>),
     /// Like `Relaying`, but the server is still silent, and the leader has executed a write to
     /// which only this server can respond.
@@ -48,7 +48,7 @@ pub(crate) struct SilentServer {
     pub(crate) reports: Reports,
     /// The bytes from the server that are not processed yet.
     pub(crate) input: BytesMut,
-    /// Whether the silence has ended while the leader may still grant an attempt.
+    /// Whether the server is known to work. Its further bytes are read only after a return.
     pub(crate) has_answered: bool,
     /// The bytes of the unanswered requests that the server has got.
     pub(crate) written_bytes: usize,

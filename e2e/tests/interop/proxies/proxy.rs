@@ -1,5 +1,7 @@
 //! `zab proxy` before ensembles whose servers stop, crash, pause or are replaced.
 
+mod zones;
+
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};

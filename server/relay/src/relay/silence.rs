@@ -66,10 +66,20 @@ impl Relay {
         self.client_input_ms + self.session_timeout_ms() / 3
     }
 
-    pub(super) fn set_server_aside(&mut self, now_ms: u64) {
-        assert!(!self.is_repeating, "a repeated request does not move again after a silence");
+    pub(super) fn leave_silent_server(&mut self, now_ms: u64) {
         // There is no second try until the server has said again that it is alive.
         self.session.reports.alive_ms = None;
+        // The server may only have paused. A lost one is avoided for longer once a dial fails.
+        self.set_server_aside(now_ms, AVOID_CLOSED_MS);
+        if let State::Silent(..) = self.state {
+            // Without the move, the client would wait until it gives up.
+            self.search.deadline_ms = now_ms + self.session_timeout_ms();
+        }
+    }
+
+    /// Enters [`State::Silent`], unless the session cannot move.
+    pub(super) fn set_server_aside(&mut self, now_ms: u64, avoid_ms: u64) {
+        assert!(!self.is_repeating, "a repeated request does not move again after a silence");
         let reports = std::mem::take(&mut self.session.reports);
         let progress = reports.progress.expect("only a session with progress can move");
         let prepared = self.session.recover(&reports, progress);
@@ -80,12 +90,9 @@ impl Relay {
         let (input, active_ms) = (std::mem::take(&mut self.from_server), self.server_active_ms);
         let silent = SilentServer { reports, input, has_answered: false, written_bytes, active_ms };
         self.is_repeating = !self.requests.is_empty();
-        // The server may only have paused. A lost one is avoided for longer once a dial fails.
-        self.act(Action::SetAside { avoid_ms: AVOID_CLOSED_MS });
+        self.act(Action::SetAside { avoid_ms });
         let attempt = self.start_search(now_ms);
         self.enter(State::Silent(attempt, Box::new(silent)));
-        // Without the move, the client would wait until it gives up.
-        self.search.deadline_ms = now_ms + self.session_timeout_ms();
     }
 
     /// Returns to the silent server for a limited time, after the leader has reported a write.

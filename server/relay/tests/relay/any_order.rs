@@ -88,7 +88,7 @@ fn play_handshake(it: &mut Fixture, random: &mut Random) {
 fn play_event(it: &mut Fixture, frames: &Frames, random: &mut Random) {
     it.now_ms += random.pick(&[0, 0, 1, 300]);
     let now_ms = it.now_ms;
-    match random.below(20) {
+    match random.below(21) {
         0..=2 => it.relay.on_client_input(now_ms, &pick_frame(&frames.from_client, random)),
         3..=5 => it.relay.on_server_input(now_ms, &pick_frame(&frames.from_server, random)),
         6 => it.relay.on_silent_server_input(now_ms, &pick_frame(&frames.from_server, random)),
@@ -106,6 +106,7 @@ fn play_event(it: &mut Fixture, frames: &Frames, random: &mut Random) {
         }
         15 if random.one_in(5) => it.relay.on_client_closed(now_ms),
         15..=16 => it.relay.on_server_input(now_ms, &message(&PROGRESS)),
+        17 => drop(it.relay.move_nearer(now_ms, || Some("near"))),
         _ if !it.relay.is_granted() || it.relay.server_output().is_empty() => {
             play_handshake(it, random);
         }
@@ -133,6 +134,7 @@ fn events_in_any_order_break_no_invariant() {
                 reached.insert(match action {
                     Action::Dial { .. } => "dial",
                     Action::HangUp { .. } => "hang up",
+                    Action::SetAside { avoid_ms: 0 } => "leave for a nearer server",
                     Action::SetAside { .. } => "set aside",
                     Action::Return => "return",
                     Action::Moved { is_after_crash: true, .. } => "move after a crash",
@@ -142,5 +144,5 @@ fn events_in_any_order_break_no_invariant() {
             }
         }
     }
-    assert_eq!(reached.len(), 7, "the runs reached only {reached:?}");
+    assert_eq!(reached.len(), 8, "the runs reached only {reached:?}");
 }

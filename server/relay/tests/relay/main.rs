@@ -5,6 +5,7 @@
 mod fixture;
 
 mod any_order;
+mod nearer;
 mod silence;
 
 use jute::data::Stat;
@@ -261,7 +262,7 @@ fn server_that_a_client_gave_up_on_is_tried_last() {
     let Some(Action::HangUp { avoid_ms }) = it.relay.next_action() else { panic!("no hang-up") };
     for turn in 0..6 {
         let (mut servers, mut tried) = (Servers::new(turn), Vec::new());
-        servers.avoid('b', 6_000 + avoid_ms);
+        servers.avoid(6_000, 'b', avoid_ms);
         let order = [(); 4].map(|()| servers.choose(8_000, &['a', 'b', 'c'], &mut tried).unwrap());
         assert!(order[0] != order[1] && order[2] == 'b' && order[3] != 'b', "{order:?}");
     }
@@ -277,7 +278,7 @@ fn reported_members_are_tried_one_at_a_time_after_all_given_addresses() {
     servers.learned = it.relay.take_members().unwrap();
     let order = [(); 4].map(|()| {
         let address = servers.choose_again(0, &given, &mut tried).unwrap();
-        servers.avoid(address.clone(), 1_000);
+        servers.avoid(0, address.clone(), 1_000);
         address
     });
     assert_eq!(order, ["given:7", "[fd00::1]:7", "given:7", "b:7"]);

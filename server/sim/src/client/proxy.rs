@@ -46,7 +46,9 @@ pub struct ProxyCounts {
     pub from_cut_off: u64,
     /// Those whose session had become global on the connection that it left.
     pub after_upgrades: u64,
-    /// The returns to a silent server.
+    /// The moves that have left a working server, as for a nearer one.
+    pub voluntary: u64,
+    /// The returns to a server that was set aside.
     pub returns: u64,
     /// The clients that were disconnected after such a return, because a write was executed.
     pub overdue: u64,
@@ -59,6 +61,7 @@ impl std::ops::AddAssign for ProxyCounts {
         self.from_silence += other.from_silence;
         self.from_cut_off += other.from_cut_off;
         self.after_upgrades += other.after_upgrades;
+        self.voluntary += other.voluntary;
         self.returns += other.returns;
         self.overdue += other.overdue;
     }

@@ -140,8 +140,13 @@ impl World {
         proxy.has_lost_server |= matches!(event, ClientEvent::Closed);
         proxy.has_returned &= matches!(event, ClientEvent::Watchdog);
         let is_waiting = proxy.has_returned && proxy.relay.is_some();
+        // No server is nearer here, so the session goes to any other one.
+        let has_nearer = self.phase == Phase::Safety && self.random.one_in(2);
         self.run_relay(client, |relay, now_ms| match event {
-            ClientEvent::Bytes(bytes) => relay.on_server_input(now_ms, bytes),
+            ClientEvent::Bytes(bytes) => {
+                relay.on_server_input(now_ms, bytes);
+                relay.move_nearer(now_ms, || has_nearer.then_some(()));
+            }
             ClientEvent::Closed => relay.on_server_closed(now_ms, "the connection has ended"),
             ClientEvent::Wake => {
                 relay.on_server_connected(now_ms, &Credentials::default(), [0; 16])
@@ -168,7 +173,7 @@ impl World {
                 Action::Dial { is_first } => self.proxy_dials(client, is_first),
                 Action::HangUp { avoid_ms } => {
                     let host = self.clients[client].host;
-                    self.proxy(client).servers.avoid(host, now / MS + avoid_ms);
+                    self.proxy(client).servers.avoid(now / MS, host, avoid_ms);
                     self.proxy_hangs_up(client);
                 }
                 Action::SetAside { .. } => self.proxy_sets_aside(client),
@@ -243,6 +248,7 @@ impl World {
         let has_upgraded = self.has_upgraded(client);
         let Proxy { counts, has_lost_server, is_cut_off, has_moved, .. } = self.proxy(client);
         counts.moves += 1;
+        counts.voluntary += u64::from(was_silent && !is_after_crash);
         if is_after_crash {
             counts.after_crashes += 1;
             counts.from_silence += u64::from(was_silent);

@@ -1,6 +1,7 @@
 //! The proxy's options, its logins, and the connections that it closes.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::Read as _;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
 use bytes::BytesMut;
 use jute::OpCode;
@@ -43,7 +44,14 @@ fn silent_server_delays_only_one_client() {
     let proxy = Proxy::start(&["--server", &servers]);
     let _check_at_the_start = testkit::wait::accept(&silent).unwrap();
     (0..6).for_each(|_| RawClient::connect(proxy.address, 4_000).unwrap().close().unwrap());
-    assert_eq!(silent.incoming().map_while(Result::ok).count(), 1);
+    let is_client = |mut socket: &TcpStream| {
+        let mut start = [0; 4];
+        socket.set_nonblocking(false).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.read_exact(&mut start).unwrap();
+        start != *b"srvr"
+    };
+    assert_eq!(silent.incoming().map_while(Result::ok).filter(is_client).count(), 1);
 }
 
 #[test]
