@@ -1413,7 +1413,8 @@ spec:
                 description: |-
                   Names of the zones or sites in which the leader should run, in no particular order. The
                   operator transfers leadership to one of them when no other change is in progress. Transfers
-                  are rate-limited, because each one pauses all requests briefly.
+                  are rate-limited, because each one pauses all requests briefly. If empty, the operator
+                  prefers a zone that is a quorum with one more voter, such as a zone of two among five.
                 items:
                   maxLength: 11
                   minLength: 1

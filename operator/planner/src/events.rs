@@ -33,6 +33,9 @@ pub fn events_for(
         }
         if let Step::TransferLeadership(LeaderTransfer { leader, pod, .. }) = step {
             let cause = match step.disruption() {
+                Some(Disruption::PreferredZone) if spec.preferred_leader_zones.is_empty() => {
+                    "because writes are faster with the leader in a larger zone"
+                }
                 Some(Disruption::PreferredZone) => "which is in one of spec.preferredLeaderZones",
                 Some(Disruption::TieBreaker) => "because a tie-breaker hands leadership on",
                 _ => "as spec.leaderTransfer requests",

@@ -13,6 +13,8 @@ impl Release {
     /// The first release whose running servers get TLS by default. Older ones support it too, but
     /// an upgrade of the operator alone must restart no server.
     pub const DEFAULT_TLS: Self = Self { major: 0, minor: 10 };
+    /// The first release whose followers commit a write without waiting for the leader's COMMIT.
+    pub const EARLY_COMMIT: Self = Self { major: 0, minor: 10 };
 
     /// Parses a version that a server reports, such as `0.10.0`. An image tag proves nothing.
     pub fn parse(version: &str) -> Option<Self> {

@@ -11,6 +11,7 @@ use crate::crd::status::{Position, Role};
 use crate::error::ObserveError;
 use crate::model::address::MemberList;
 use crate::model::quorum::ServerId;
+use crate::model::release::Release;
 use crate::observed::standby_report::StandbyReport;
 
 /// The state that a server reports about itself.
@@ -140,6 +141,11 @@ impl ServerReport {
     /// have transactions but no epoch.
     pub fn has_formed(&self) -> bool {
         self.epoch > 0 || self.committed.counter > 0
+    }
+
+    /// Whether the server reports `release` or a later one.
+    pub fn runs(&self, release: Release) -> bool {
+        self.version.as_deref().and_then(Release::parse) >= Some(release)
     }
 
     /// Adds the fields that only `/status` has.

@@ -70,7 +70,7 @@ pub enum Disruption {
     RolloutRestart,
     /// A move to another storage class.
     StorageClass,
-    /// A transfer to one of `spec.preferredLeaderZones`.
+    /// A transfer to one of `spec.preferredLeaderZones`, or without any to a larger zone.
     PreferredZone,
     /// A restart with the new password.
     Password,

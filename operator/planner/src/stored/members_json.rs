@@ -52,6 +52,9 @@ pub struct MemberTable {
     /// The most recent leadership transfer to a preferred zone.
     #[serde(rename = "leaderMoved", default, skip_serializing_if = "Option::is_none")]
     pub leader_moved: Option<LeaderMoved>,
+    /// The last epoch in which `spec.leaderTransfer` chose a zone with slower writes.
+    #[serde(rename = "leaderRequestedIn", default, skip_serializing_if = "Option::is_none")]
+    pub leader_requested_in: Option<i64>,
     /// The new ensemble id for restored volumes, until all servers have adopted it.
     #[serde(rename = "restored", default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
@@ -189,6 +192,7 @@ impl MemberTable {
             halted: None,
             recovered: None,
             leader_moved: None,
+            leader_requested_in: None,
             restored: None,
             standby: None,
             site: None,

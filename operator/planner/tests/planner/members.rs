@@ -1,5 +1,6 @@
-//! Tests of the membership: majorities and zones, lost and older servers, and standbys.
+//! Tests of the membership: majorities, the leader's zone, lost and older servers, and standbys.
 
+mod leader_zones;
 mod lost_servers;
 mod older_servers;
 mod quorum;

@@ -286,7 +286,10 @@ impl Scenario {
             }
             // The backoff between leadership transfers can exceed the remaining time.
             if waits_for(Reason::LeaderElsewhere) && self.world.now > end - PAUSE_SECONDS_MAX * 10 {
-                self.world.edit(|spec| spec.preferred_leader_zones.clear());
+                self.world.edit(|spec| {
+                    spec.preferred_leader_zones =
+                        spec.zones.iter().map(|zone| zone.name.clone()).collect();
+                });
             }
             let same = plan.steps.is_empty() && before == self.world.cluster.status;
             let (observed, _) = &self.world.observed;

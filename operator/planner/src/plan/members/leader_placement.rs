@@ -1,15 +1,19 @@
 //! Transfers leadership to the voter in `spec.leaderTransfer` or to a zone in
-//! `spec.preferredLeaderZones`, when that is safe and no other work is pending.
+//! `spec.preferredLeaderZones`, when that is safe and no other work is pending. Without such a
+//! zone, the operator prefers those in which writes are fastest.
 //!
 //! Each transfer pauses all client requests, so leadership must not flap. It is transferred only
 //! in steady state, with exponential backoff if it does not stay in a preferred zone.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::persisted_state;
+use crate::model::quorum::majority;
 use crate::model::reasons::{Property, Reason};
+use crate::model::release::Release;
 use crate::observed::quorum_view::{LeaderView, QuorumView};
 use crate::observed::server::Server;
 use crate::plan::context::PlanContext;
@@ -23,8 +27,8 @@ use crate::stored::members_json::LeaderMoved;
 /// Why leadership moves without a request, and how soon.
 #[derive(Clone, Copy)]
 struct Policy {
-    /// The field of the spec that asks for it.
-    field: &'static str,
+    /// The field of the spec that asks for it, or else its purpose.
+    cause: &'static str,
     disruption: Disruption,
     /// How long the voters must be unchanged before a transfer.
     stable_period: Duration,
@@ -34,14 +38,15 @@ struct Policy {
 
 /// A restart is often followed by another one, or by more manual work.
 const TO_PREFERRED: Policy = Policy {
-    field: "spec.preferredLeaderZones",
+    cause: "spec.preferredLeaderZones",
     disruption: Disruption::PreferredZone,
     stable_period: Duration::from_secs(60),
     backoff_seconds_min: 600,
 };
+const TO_LARGER_ZONE: Policy = Policy { cause: "a larger zone, for faster writes", ..TO_PREFERRED };
 /// Every write is slower while a tie-breaker leads, so it hands leadership on at once.
 const FROM_TIE_BREAKER: Policy = Policy {
-    field: "spec.sites[].tieBreaker",
+    cause: "spec.sites[].tieBreaker",
     disruption: Disruption::TieBreaker,
     stable_period: Duration::ZERO,
     backoff_seconds_min: 15,
@@ -71,8 +76,32 @@ pub fn plan(context: &PlanContext<'_>, rollout: &RolloutState, builder: &mut Pla
     let request = context.desired.leader_transfer.as_ref();
     match request.filter(|request| request.epoch == leader_view.epoch) {
         Some(request) => plan_requested(context, rollout, leader_view, &request.to, builder),
+        None if context.desired.leader_zones.is_empty() => {
+            // A requested leader stays until the next election.
+            let stored = context.inventory.members();
+            if stored.and_then(|it| it.table.leader_requested_in) != Some(leader_view.epoch - 1) {
+                plan_preferred(context, rollout, leader_view, TO_LARGER_ZONE, builder);
+            }
+        }
         None => plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder),
     }
+}
+
+/// Returns the zones that form a quorum with any one other voter. With the leader in one of those,
+/// each follower can commit a write after one round trip between zones.
+///
+/// Sites have none, because an operator does not know which leader another site has requested.
+fn fast_zones<'a>(context: &PlanContext<'a>, leader_view: &LeaderView) -> BTreeSet<&'a String> {
+    let voters = context.servers.iter().filter(|it| leader_view.voters.contains(&it.member.id));
+    let commits_early =
+        |voter: &Server| voter.report.as_ref().is_some_and(|it| it.runs(Release::EARLY_COMMIT));
+    if context.desired.sites.are_set() || !voters.clone().all(commits_early) {
+        return BTreeSet::new();
+    }
+    let zones = Vec::from_iter(voters.filter_map(|voter| voter.member.zone.as_ref()));
+    let size = |zone: &String| zones.iter().filter(|other| **other == zone).count();
+    let quorum = majority(leader_view.voters.len());
+    zones.iter().copied().filter(|zone| size(zone) + 1 >= quorum).collect()
 }
 
 /// Plans the transfer to `pod`. It starts a new epoch, which ends the request.
@@ -93,11 +122,28 @@ fn plan_requested(
         return builder.wait(Reason::LeaderElsewhere, message);
     };
     let Some(leader) = context.leader(leader_view).filter(|leader| leader.pod != pod) else {
-        return plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder);
+        if !context.desired.leader_zones.is_empty() {
+            plan_preferred(context, rollout, leader_view, TO_PREFERRED, builder);
+        }
+        return;
     };
-    let permit = rollout.gate(context).permit(Disruption::RequestedTransfer, next);
-    let transfer = |permit| LeaderTransfer::new(permit, leader, leader_view.version);
-    builder.steps.extend(permit.map(transfer).map(Step::TransferLeadership));
+    let Ok(permit) = rollout.gate(context).permit(Disruption::RequestedTransfer, next) else {
+        return;
+    };
+    // `kubectl zab transfer-leader` removes the request, and the operator must not undo it then.
+    let fast = fast_zones(context, leader_view);
+    if !fast.is_empty()
+        && next.member.zone.as_ref().is_some_and(|zone| !fast.contains(zone))
+        && let Some(stored) = context.inventory.members()
+        && stored.table.leader_requested_in != Some(leader_view.epoch)
+    {
+        let mut table = stored.table.clone();
+        table.leader_requested_in = Some(leader_view.epoch);
+        let purpose = format!("record the requested transfer to server {}", next.member.id);
+        builder.step(persisted_state::replace(context.desired, stored, &table, purpose));
+    }
+    let transfer = LeaderTransfer::new(permit, leader, leader_view.version);
+    builder.step(Step::TransferLeadership(transfer));
 }
 
 fn plan_preferred(
@@ -107,12 +153,12 @@ fn plan_preferred(
     policy: Policy,
     builder: &mut PlanBuilder,
 ) {
-    let Policy { field, disruption, stable_period, backoff_seconds_min } = policy;
+    let Policy { cause, disruption, stable_period, backoff_seconds_min } = policy;
     let Some(stored) = context.inventory.members() else { return };
     let Some(leader) = context.leader(leader_view) else { return };
     let Some(next) = transfer_target(context, leader_view) else { return };
     let pod = &next.member.pod;
-    let transfer = format!("Leadership transfer from {} to {pod} ({field})", leader.pod);
+    let transfer = format!("Leadership transfer from {} to {pod} ({cause})", leader.pod);
     let permit = match rollout.gate(context).permit(disruption, next) {
         Ok(permit) => permit,
         Err(blocker) => {
@@ -163,9 +209,12 @@ fn plan_preferred(
 
 /// Returns an in-sync voter that should lead instead. Only the leader's own site moves leadership.
 fn transfer_target<'a>(context: &PlanContext<'a>, leader_view: &LeaderView) -> Option<&'a Server> {
+    let mut preferred = BTreeSet::from_iter(&context.desired.leader_zones);
+    if preferred.is_empty() {
+        preferred = fast_zones(context, leader_view);
+    }
     let rank = |server: &Server| {
-        let zone = server.member.zone.as_ref();
-        let is_preferred = zone.is_some_and(|zone| context.desired.leader_zones.contains(zone));
+        let is_preferred = server.member.zone.as_ref().is_some_and(|zone| preferred.contains(zone));
         (server.member.is_tie_breaker(), !is_preferred)
     };
     let voters = context.all_servers().filter(|it| leader_view.synced.contains(&it.member.id));

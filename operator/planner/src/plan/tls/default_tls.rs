@@ -172,8 +172,7 @@ fn is_rolled_out(desired: &Desired, inventory: &Inventory, last_good: &LastGood)
 }
 
 fn is_up_on_new_version(server: &Server) -> bool {
-    let release = server.report.as_ref().and_then(|it| Release::parse(it.version.as_deref()?));
-    server.is_up() && release >= Some(Release::DEFAULT_TLS)
+    server.is_up() && server.report.as_ref().is_some_and(|it| it.runs(Release::DEFAULT_TLS))
 }
 
 /// Whether a leader has more learners than the ensemble has other servers.
