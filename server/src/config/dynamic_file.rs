@@ -51,9 +51,9 @@ pub fn write(
     }
     let Some(own) = current.servers().get(&id) else { return Ok(()) };
     let dynamic = with_suffix(&file, &format!(".dynamic.{:x}", current.version().0));
-    let before = fs::read(&file)?;
+    let before = tls::small_file::read(&file)?;
     let after = edited(&before, &dynamic, own)?;
-    let found = fs::read(&dynamic).ok().and_then(|text| Members::read(&text).ok());
+    let found = tls::small_file::read(&dynamic).ok().and_then(|text| Members::read(&text).ok());
     if found.is_none_or(|found| found.dynamic_file_text() != current.dynamic_file_text()) {
         replace(&dynamic, current.dynamic_file_text().as_bytes())?;
     }

@@ -75,6 +75,10 @@ pub(crate) fn find_server_id(
     let file = config.process.data_dir.join("myid");
     if config.ensemble.is_standalone() {
         let standalone = Ok((ServerId(0), false));
+        // The store keeps a copy of the file in memory, even if the id is not needed.
+        if fs::metadata(&file).is_ok_and(|it| it.len() > tls::small_file::BYTES_MAX) {
+            read_id(&file)?;
+        }
         let Some(named) = config.ensemble.standalone_id else { return standalone };
         let stored = read_id(&file)?.filter(|stored| *stored != named);
         return stored.map_or(standalone, |stored| Err(config.missing_server_line(stored)));
@@ -181,7 +185,7 @@ fn id_of_host(config: &Config, name: &str) -> Option<ServerId> {
 }
 
 pub(crate) fn read_id(file: &Path) -> Result<Option<ServerId>, Error> {
-    match fs::read(file) {
+    match tls::small_file::read(file) {
         Ok(bytes) => {
             // Apache ZooKeeper reads only the first line, so later lines may contain notes.
             let text = String::from_utf8_lossy(&bytes);

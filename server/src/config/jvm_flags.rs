@@ -2,7 +2,6 @@
 //! the variables of `zkServer.sh` and of Java, and in the files that these name.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
 use membership::jvm_flags::{SERVER_VARIABLES, Words, of_jvm, property, script_arguments};
@@ -30,7 +29,7 @@ pub(super) fn words(environment: &BTreeMap<String, String>) -> Result<Words, Err
 
 /// Reads the file of options that `source` names as `path`, and that we see as `resolved`.
 pub(super) fn read(source: &str, path: &str, resolved: &Path) -> Result<Vec<u8>, Error> {
-    fs::read(resolved).map_err(|error| {
+    tls::small_file::read(resolved).map_err(|error| {
         let problem = format!("failed to read this file of options, named in {source}: {error}");
         Error::new(Location::File(path.into()), problem)
     })

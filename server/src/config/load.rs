@@ -2,13 +2,13 @@
 //! environment.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use driver::StandbyDirective;
 use membership::{HostPort, Member};
 use store::contents::{Contents, has_accepted_epoch};
+use tls::small_file;
 use zab::ServerId;
 
 use super::directives::{self, StartupDirectives};
@@ -60,7 +60,7 @@ impl Config {
     /// # Errors
     /// The first invalid setting, with its location.
     pub fn load(file: &Path, environment: &BTreeMap<String, String>) -> Result<Self, Error> {
-        let content = fs::read(file).map_err(|error| {
+        let content = small_file::read(file).map_err(|error| {
             let problem = format!("failed to read the configuration file: {error}");
             Error::new(Location::File(file.to_owned()), problem)
         })?;
@@ -143,7 +143,7 @@ impl Config {
         if let Some(setting) = settings.get(&keys::DYNAMIC_CONFIG_FILE).cloned() {
             let key = keys::DYNAMIC_CONFIG_FILE.name;
             let path = PathBuf::from(&setting.value);
-            let content = fs::read(&path)
+            let content = small_file::read(&path)
                 .map_err(|error| setting.expected(key, &format!("a readable file ({error})")))?;
             version = version_of(&path);
             if version.is_some() && !is_dynamic_name(&path) {
@@ -178,7 +178,7 @@ impl Config {
         // marks a member that has left its ensemble. Apache ZooKeeper starts with it, so tolerate
         // it if the data is standalone.
         if let Some(alone) = config.ensemble.standalone_id
-            && let Ok(id) = fs::read_to_string(config.process.data_dir.join("myid"))
+            && let Ok(id) = small_file::read_text(config.process.data_dir.join("myid"))
             && id.trim() != alone.to_string()
             && config.has_standalone_history()
         {

@@ -176,7 +176,7 @@ fn settings(
     environment: &BTreeMap<String, String>,
     options: &Options,
 ) -> Result<Settings, Error> {
-    let content = fs::read(file).map_err(|error| unreadable(file, &error))?;
+    let content = tls::small_file::read(file).map_err(|error| unreadable(file, &error))?;
     let mut settings = Settings::parse(file, &content)?;
     settings.overlay(environment)?;
     jvm_flags::apply(&mut settings, options);

@@ -84,7 +84,7 @@ impl StartupMembers {
     /// ZooKeeper would complete that change.
     fn unlogged_change_warning(&self, config: &Config) -> Option<String> {
         let file = dynamic_file::next_file(&config.rewritable_file()?.canonicalize().ok()?);
-        let version = Members::read(&std::fs::read(&file).ok()?).ok()?.version();
+        let version = Members::read(&tls::small_file::read(&file).ok()?).ok()?.version();
         // A version with the counter 0 only gives the initial members a version.
         (version > self.configurations.newest().version && version.counter() > 0).then(|| {
             format!(

@@ -138,7 +138,7 @@ fn is_sourced(file: &Path, environment: &BTreeMap<String, String>) -> bool {
 }
 
 fn read(file: &Path, warnings: &mut Vec<String>) -> String {
-    let bytes = fs::read(file).inspect_err(|error| {
+    let bytes = tls::small_file::read(file).inspect_err(|error| {
         if error.kind() != io::ErrorKind::NotFound {
             warnings.push(format!("{}: failed to look for settings: {error}", file.display()));
         }
@@ -201,7 +201,9 @@ fn keys_of_variable(name: &str, value: &str) -> Vec<String> {
         return vec![without_prefix(&key.replace('_', ".")).to_owned()];
     }
     let (name, value) = match name.strip_suffix("_FILE") {
-        Some(name) => (name, fs::read_to_string(value).unwrap_or_else(|_| "yes".to_owned())),
+        Some(name) => {
+            (name, tls::small_file::read_text(value).unwrap_or_else(|_| "yes".to_owned()))
+        }
         None => (name, value.to_owned()),
     };
     let is_on = image::is_yes(&value);

@@ -1,8 +1,8 @@
 //! The SASL credentials of the peer ports.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 use sasl::{Login, Progress};
 use secrecy::zeroize::Zeroizing;
@@ -49,7 +49,7 @@ impl Logins {
 /// Reads a file without the line ending that an editor or `echo` adds.
 fn read(directory: &Path, name: &str) -> io::Result<Zeroizing<String>> {
     let path = directory.join(name);
-    let text = fs::read_to_string(&path).map(Zeroizing::new).map_err(|error| {
+    let text = tls::small_file::read_text(&path).map(Zeroizing::new).map_err(|error| {
         let reason = format!("source-sasl: failed to read {}: {error}", path.display());
         io::Error::new(io::ErrorKind::PermissionDenied, reason)
     })?;

@@ -23,7 +23,7 @@ pub(super) async fn wait_for(
     loop {
         sleep(POLL_EVERY).await;
         let path = old.members_file().to_owned();
-        let content = spawn_blocking(move || std::fs::read(path).ok()).await.ok();
+        let content = spawn_blocking(move || tls::small_file::read(path).ok()).await.ok();
         let is_stable = std::mem::replace(&mut previous, content) == previous;
         if !is_stable || loaded == previous {
             continue;

@@ -3,15 +3,11 @@
 use crate::error::Error;
 use crate::redact;
 use crate::settings::{Password, Settings, Store};
+use crate::small_file;
 use crate::stores::{self, Contents, Role};
 use secrecy::zeroize::Zeroizing;
 use secrecy::{ExposeSecret, SecretString};
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
-
-/// Far above any real store. A path that names the wrong file must not exhaust the memory.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The bytes of one store.
 pub(crate) struct RawStore {
@@ -98,12 +94,6 @@ impl RawStores {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    let count = File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| Error::new(format!("cannot read the file: {error}")))?;
-    if count as u64 > FILE_BYTES_MAX {
-        return Err(Error::new(format!("the file is larger than {} MiB", FILE_BYTES_MAX >> 20)));
-    }
-    Ok(bytes)
+    let bytes = small_file::read_credentials(path).map(Zeroizing::new);
+    bytes.map_err(|error| Error::new(format!("cannot read the file: {error}")))
 }

@@ -8,6 +8,7 @@
 mod error;
 
 pub mod redact;
+pub mod small_file;
 
 mod settings;
 

@@ -110,7 +110,8 @@ fn http_options(ca_file: Option<&Path>) -> Result<(ClientOptions, Connector)> {
             let path = tls::redact::path(path);
             Error::Config(format!("cannot use the store's CA file {path}: {problem}"))
         };
-        let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        let pem =
+            tls::small_file::read_credentials(path).map_err(|error| unusable(error.to_string()))?;
         let pem = pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&pem);
         tls = Some(tls::client_trusting(pem, public).map_err(|it| unusable(it.to_string()))?);
         roots.extend(Certificate::from_pem_bundle(pem).map_err(|it| unusable(it.to_string()))?);

@@ -132,7 +132,8 @@ fn read_files(directory: &Path, prefix: &str) -> Result<Vec<(String, String)>> {
         };
         if name.starts_with(prefix) {
             let path = entry.path();
-            let value = std::fs::read_to_string(&path).map_err(|error| unreadable(&path, error))?;
+            let value =
+                tls::small_file::read_text(&path).map_err(|error| unreadable(&path, error))?;
             values.push((name, value));
         }
     }

@@ -1,7 +1,6 @@
 //! The variables of Bitnami's image.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::Path;
 
 use store::contents::{Contents, has_accepted_epoch};
@@ -73,7 +72,7 @@ pub(super) fn read_file_forms(variables: &mut Variables) {
         if !is_own || name.ends_with("STORE") || name.starts_with("ZOO_CFG_") {
             continue;
         }
-        match fs::read_to_string(&path) {
+        match tls::small_file::read_text(&path) {
             Ok(text) => {
                 let value = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
                 variables.0.insert(name.to_owned(), value.to_owned());

@@ -2,7 +2,6 @@
 //! JMX, log files and ports. No message quotes an agent's arguments, which may have a password.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use membership::jvm_flags::Words;
@@ -78,7 +77,7 @@ pub(super) fn lost_features(
 }
 
 fn read(file: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(&tls::small_file::read(file).unwrap_or_default()).into_owned()
 }
 
 /// A destination of Logback or Log4j that a logger uses.

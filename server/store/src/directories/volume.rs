@@ -2,7 +2,7 @@
 //! quarantining them for a resync.
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +12,9 @@ use crate::directories::placement::{INCARNATION, OWNER, RESTORED, TEMPORARY, VER
 use crate::disk::Dir;
 use crate::error::{Error, Result};
 use crate::small_files::ensemble_file::{self, EnsembleId};
+
+/// Far more than a line with an id or an epoch. `myid` is written by hand, and can be any file.
+const LINE_BYTES_MAX: u64 = 4096;
 
 /// Identifies one lifetime of a member's data. An emptied directory gets a new incarnation, which
 /// shows administrators that a volume was lost. Voting does not depend on it, and a copy of a
@@ -102,7 +105,9 @@ pub fn quarantine(directory: &Path, label: &str) -> Result<Option<PathBuf>> {
 /// Returns the first line of a file, or `None` if the file is empty or unreadable. Damage in later
 /// lines is ignored.
 pub(crate) fn first_line(path: &Path) -> Option<String> {
-    String::from_utf8_lossy(&fs::read(path).ok()?).lines().next().map(str::to_owned)
+    let mut start = Vec::new();
+    fs::File::open(path).ok()?.take(LINE_BYTES_MAX).read_to_end(&mut start).ok()?;
+    String::from_utf8_lossy(&start).lines().next().map(str::to_owned)
 }
 
 fn write_line(path: PathBuf, line: &dyn std::fmt::Display) -> Result<()> {
