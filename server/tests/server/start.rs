@@ -26,6 +26,7 @@ mod tls_ports;
 mod unwritable_config;
 
 mod check_data;
+mod check_files;
 mod check_side_effects;
 mod log_files;
 mod missing_volume;

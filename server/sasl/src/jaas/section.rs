@@ -1,15 +1,16 @@
 //! The meaning of a JAAS section: users, a login, or a Kerberos service.
 
-use std::collections::BTreeMap;
-
 use secrecy::{ExposeSecret as _, SecretString};
 
-use super::syntax::{JaasError, Module, parse};
+use super::syntax::{JaasError, Module, Sections, parse};
 use crate::digest::{Login, Passwords};
 
 /// A parsed JAAS file.
 #[derive(Debug, Default)]
-pub struct Jaas(BTreeMap<String, Vec<Module>>);
+pub struct Jaas {
+    sections: Sections,
+    warning: Option<JaasError>,
+}
 
 /// One section of a JAAS file.
 ///
@@ -39,7 +40,13 @@ impl Jaas {
     ///
     /// Fails on a syntax error or a repeated section.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        parse(text).map(Self)
+        parse(text).map(|(sections, warning)| Self { sections, warning })
+    }
+
+    /// Returns the first mistake that leaves the file usable, but can hide a user or a section.
+    #[must_use]
+    pub fn warning(&self) -> Option<&JaasError> {
+        self.warning.as_ref()
     }
 
     /// Returns a section, unless it is missing or empty. `properties` looks up `${name}`.
@@ -48,7 +55,7 @@ impl Jaas {
         name: &str,
         properties: &'a dyn Fn(&str) -> Option<String>,
     ) -> Option<Section<'a>> {
-        let modules = self.0.get(name).filter(|modules| !modules.is_empty())?;
+        let modules = self.sections.get(name).filter(|modules| !modules.is_empty())?;
         Some(Section { modules, properties })
     }
 }

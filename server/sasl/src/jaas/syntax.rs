@@ -6,6 +6,9 @@ use std::str::Chars;
 
 use secrecy::SecretString;
 
+const INVISIBLE: &str = "a no-break space, or another character that is invisible or not UTF-8, \
+                         counts as a part of the name beside it; use ordinary spaces";
+
 /// A mistake in a JAAS file. It never holds a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
@@ -36,30 +39,47 @@ struct Parser<'a> {
     characters: Peekable<Chars<'a>>,
     /// The line of the last token.
     line: usize,
+    /// The first word that does not mean what it looks like.
+    warning: Option<JaasError>,
 }
 
-/// Returns the modules of each section.
-pub(super) fn parse(text: &str) -> Result<BTreeMap<String, Vec<Module>>, JaasError> {
+/// The modules of each section.
+pub(super) type Sections = BTreeMap<String, Vec<Module>>;
+
+/// Returns the sections, and the first mistake that Java's syntax allows.
+pub(super) fn parse(text: &str) -> Result<(Sections, Option<JaasError>), JaasError> {
     let characters = text.strip_prefix('\u{feff}').unwrap_or(text).chars().peekable();
-    let mut parser = Parser { characters, line: 1 };
-    let mut sections = BTreeMap::new();
-    loop {
-        let name = match parser.token() {
-            Token::End => return Ok(sections),
-            Token::Text(name) => name,
-            Token::Symbol(_) => return Err(parser.expected("a section name, such as Server")),
-        };
-        parser.symbol('{', "`{` after the section name")?;
-        if sections.contains_key(&name) {
-            let problem = format!("the section {name:?} appears twice; merge the two");
-            return Err(JaasError { line: parser.line, problem });
+    let mut parser = Parser { characters, line: 1, warning: None };
+    match parser.sections() {
+        Ok(sections) => Ok((sections, parser.warning)),
+        Err(error) if text.contains('\0') => {
+            let problem = "the file is encoded in UTF-16 or has other zero bytes; save it as UTF-8";
+            Err(JaasError { problem: problem.to_owned(), ..error })
         }
-        sections.insert(name, parser.modules()?);
-        parser.symbol(';', "`;` after the `}` of a section")?;
+        // An invisible character is the likely cause, and the hardest to find.
+        Err(error) => Err(parser.warning.unwrap_or(error)),
     }
 }
 
 impl Parser<'_> {
+    fn sections(&mut self) -> Result<Sections, JaasError> {
+        let mut sections = BTreeMap::new();
+        loop {
+            let name = match self.token() {
+                Token::End => return Ok(sections),
+                Token::Text(name) => name,
+                Token::Symbol(_) => return Err(self.expected("a section name, such as Server")),
+            };
+            self.symbol('{', "`{` after the section name")?;
+            if sections.contains_key(&name) {
+                let problem = format!("the section {name:?} appears twice; merge the two");
+                return Err(JaasError { line: self.line, problem });
+            }
+            sections.insert(name, self.modules()?);
+            self.symbol(';', "`;` after the `}` of a section")?;
+        }
+    }
+
     /// Reads the modules of a section, and the closing brace.
     fn modules(&mut self) -> Result<Vec<Module>, JaasError> {
         let mut modules = Vec::new();
@@ -124,6 +144,10 @@ impl Parser<'_> {
                     let mut word = String::from(character);
                     while let Some(next) = self.characters.next_if(|it| is_word_character(*it)) {
                         word.push(next);
+                    }
+                    if word.contains(is_invisible) {
+                        let problem = INVISIBLE.to_owned();
+                        self.warning.get_or_insert(JaasError { line: self.line, problem });
                     }
                     return Token::Text(word);
                 }
@@ -192,4 +216,9 @@ impl Parser<'_> {
 
 fn is_word_character(character: char) -> bool {
     character.is_ascii_alphanumeric() || "$_-*.".contains(character) || character >= '\u{a0}'
+}
+
+/// Such characters come with text that is copied from a web page. U+FFFD replaces invalid UTF-8.
+fn is_invisible(character: char) -> bool {
+    character.is_whitespace() || matches!(character, '\u{200b}' | '\u{feff}' | '\u{fffd}')
 }

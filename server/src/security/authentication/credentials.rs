@@ -58,6 +58,9 @@ pub(super) fn load(config: &AuthConfig, files: &mut Files) -> Result<Loaded> {
     let path = expanded.as_ref().map_or(path.as_path(), Path::new);
     let mut load = || -> Result<Loaded> {
         let jaas = Jaas::parse(&String::from_utf8_lossy(&files.read(path)?))?;
+        if let Some(warning) = jaas.warning() {
+            tracing::warn!("the JAAS file {}, {warning}", redact::path(path));
+        }
         let section = |name: &str| jaas.section(name, &properties);
         let krb5 = krb5::read(config, files);
         let clients = section(&config.server_context).map(|it| clients(it, config, &krb5, files));

@@ -50,6 +50,17 @@ impl Authentication {
                  JAAS file with a section {:?}",
                 config.server_context
             );
+        } else if let Some(file) = &config.jaas_file
+            && !authentication.clients.has_credentials()
+            // A file may be only for the peers.
+            && (config.has_sasl_provider || !config.quorum.enabled)
+        {
+            warn!(
+                "no client can authenticate with the JAAS file {}, because its section {:?} is \
+                 missing or empty",
+                tls::redact::path(file),
+                config.server_context
+            );
         }
         if config.jaas_file.is_some() {
             let (watched, config) = (Arc::downgrade(&authentication), config.clone());
