@@ -14,6 +14,7 @@ pub mod standby;
 pub mod status;
 
 pub mod history;
+pub mod limits;
 pub mod lost_servers;
 pub mod memory;
 pub mod sites;

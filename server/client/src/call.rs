@@ -74,6 +74,8 @@ pub(crate) fn start(
 pub(crate) struct Shared {
     pub(crate) last_zxid: AtomicI64,
     pub(crate) is_read_only: AtomicBool,
+    /// The address of the latest connection.
+    pub(crate) server: watch::Sender<String>,
     /// The connection state, updated on every connect and disconnect.
     pub(crate) session: watch::Sender<State>,
 }

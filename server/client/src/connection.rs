@@ -121,6 +121,7 @@ impl Task {
             let server = self.servers[attempt % self.servers.len()].clone();
             let end = match self.dial(&server).await {
                 Ok((socket, session)) => {
+                    self.shared.server.send_replace(server.clone());
                     self.shared.session.send_replace(State::Connected(session));
                     self.emit(Event::Connected { server: server.clone(), session_id: session.id });
                     let end = self.serve(&server, socket).await;

@@ -23,6 +23,15 @@ pub enum Error {
     /// The client never resends it.
     #[error("the connection was lost before the response arrived")]
     ConnectionLoss,
+    /// A write exceeds `jute.maxbuffer`. Only a caller that checks the size reports this, because a
+    /// server just closes the connection.
+    #[error("the request has {bytes} bytes, which is too large for jute.maxbuffer")]
+    TooLarge {
+        /// The size of the request.
+        bytes: u64,
+        /// The server's limit. If it is unknown, the write may still have been applied.
+        limit: Option<u64>,
+    },
     /// The session has expired, and its ephemeral znodes have been deleted. The client cannot be
     /// used any more.
     #[error("the session expired")]

@@ -134,6 +134,7 @@ impl Client {
         let shared = Arc::new(Shared {
             last_zxid: AtomicI64::new(0),
             is_read_only: AtomicBool::new(false),
+            server: watch::Sender::default(),
             session: watch::Sender::new(state),
         });
         let task = Task {
@@ -178,6 +179,12 @@ impl Client {
             State::Connected(session) => Some(session),
             _ => None,
         }
+    }
+
+    /// Returns the address of the latest connection, as `host:port`.
+    #[must_use]
+    pub fn server(&self) -> String {
+        self.shared.server.borrow().clone()
     }
 
     /// Whether the server of the latest connection is in read-only mode.

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use api::limits::{LIMITS_PATH, REQUEST_BYTES_HEADER};
 use api::sites::{ProbeReport, REPORT_PATH, SiteReport};
 use axum::http::StatusCode;
 use futures::future::join_all;
@@ -90,6 +91,10 @@ impl ClientPortHttp {
         subjects: &[String],
     ) -> Result<Content<'_>, Refusal> {
         let path = request.path.as_str();
+        if path == LIMITS_PATH {
+            let bytes = self.sources.config.process.frame_bytes_max;
+            return Ok(Content::Info(Headers::default().with(REQUEST_BYTES_HEADER, bytes)));
+        }
         if clients::PATHS.contains(&path) {
             let (headers, report, permit) =
                 clients::report(&self.sources, request, address, subjects).await?;
