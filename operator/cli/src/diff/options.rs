@@ -149,7 +149,12 @@ impl Options {
     }
 }
 
-/// No host name starts with a slash or a dot.
+/// No host name starts with a slash or a dot. A file that is only named after a host, such as its
+/// export `zk1.example.com`, must not hide that host.
 fn names_files(text: &str) -> bool {
-    text.starts_with(['/', '.']) || Path::new(text).is_dir()
+    let path = Path::new(text);
+    let has_ending = [".jsonl", ".json", ".gz", ".cfg"].iter().any(|ending| text.ends_with(ending));
+    let is_server_file = text.starts_with("snapshot.") || text.starts_with("log.");
+    let is_file = path.is_file() && (text.contains('/') || has_ending || is_server_file);
+    text.starts_with(['/', '.']) || path.is_dir() || is_file
 }

@@ -124,6 +124,25 @@ fn unreadable_znode_is_never_equal_and_each_side_has_its_login() {
 }
 
 #[test]
+fn file_is_named_as_one_unless_it_has_the_name_of_a_host() {
+    let server = Server::start("");
+    std::fs::create_dir(server.directory().join("copy")).unwrap();
+    let with_file = |name: &str| {
+        server.write(name, "");
+        run(server.command(&["diff", name]).current_dir(server.directory()), b"")
+    };
+    for name in ["tree.jsonl", "tree.jsonl.gz", "copy/currentEpoch", "snapshot.0", "log.1a"] {
+        assert!(with_file(name).failure(2).contains(&format!("{name} is a file")), "{name}");
+    }
+    with_file(&server.address).success();
+    server.write("127.0.0.1", "");
+    // The option is refused for files, and fails for a server before anything is sent.
+    let mut command = server.command(&["diff", "127.0.0.1", "--left-user=alice"]);
+    let error = run(command.current_dir(server.directory()), b"").failure(2);
+    assert!(error.contains("needs a password"), "{error}");
+}
+
+#[test]
 fn copy_of_the_files_is_a_side() {
     let logs = tempfile::tempdir().unwrap();
     let logs = logs.path().to_str().unwrap();
