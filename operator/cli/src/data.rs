@@ -21,6 +21,7 @@ pub(crate) mod watch;
 pub(crate) mod write;
 
 pub(crate) mod import_source;
+pub(crate) mod sequence;
 
 mod export_file;
 

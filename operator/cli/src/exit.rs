@@ -69,7 +69,9 @@ impl Code {
                 | ErrorCode::SessionClosedRequireSaslAuth => Self::Denied,
                 _ => Self::Failed,
             },
+            client::Error::TooLarge { limit: Some(_), .. } => Self::Usage,
             client::Error::ConnectionLoss
+            | client::Error::TooLarge { limit: None, .. }
             | client::Error::SessionExpired
             | client::Error::Closed
             | client::Error::NotConnected { .. } => Self::Unavailable,

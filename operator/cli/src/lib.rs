@@ -7,8 +7,10 @@ mod quantity;
 
 mod console;
 mod endpoint;
+mod input;
 mod point;
 mod request_error;
+mod request_limit;
 mod result_file;
 mod service;
 

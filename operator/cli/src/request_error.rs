@@ -1,6 +1,7 @@
 //! Says why a request failed, and what to do about it.
 
 use client::{Error, ErrorCode};
+use planner::stored::from_backup_json::REQUEST_BYTES_DEFAULT;
 
 use crate::escape;
 use crate::exit::{Cause, Code};
@@ -27,6 +28,15 @@ pub(crate) fn describe(error: &Error, action: &str, path: &str) -> String {
              closes the connection if a request exceeds jute.maxbuffer, 1 MiB by default"
                 .to_owned()
         }
+        Error::TooLarge { bytes, limit: Some(limit) } => format!(
+            "the request has {bytes} bytes, but the server's jute.maxbuffer allows {limit}. Store \
+             less data, or raise that setting on all servers"
+        ),
+        Error::TooLarge { bytes, limit: None } => format!(
+            "the request has {bytes} bytes, but jute.maxbuffer allows {REQUEST_BYTES_DEFAULT} by \
+             default, and the connection was lost. The write can have been applied only if the \
+             server has a higher limit"
+        ),
         other => other.to_string(),
     };
     escape::line(&format!("cannot {action} {path}: {reason}"))

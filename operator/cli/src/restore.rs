@@ -5,7 +5,6 @@ mod options;
 mod source;
 
 mod load;
-mod sequence;
 mod server_files;
 
 mod directory;

@@ -92,7 +92,7 @@ fn run(command: Command, invocation: &Invocation<'_>) -> Result<()> {
             runtime.block_on(async {
                 let (session, events) = Session::open(&endpoint, settings, console).await?;
                 let context = Context { session: &session, console, style: Style::Zab };
-                let result = data::run(&command, context, events).await;
+                let result = session.naming_chroot(data::run(&command, context, events)).await;
                 session.close().await;
                 result
             })

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use client::{Acl, Answer, Client, CreateMode, Error, ErrorCode, Events, OwnedAcl, Reply, Stat};
 use jute::multi::MultiOp;
@@ -22,6 +22,7 @@ use crate::console::{Console, Progress};
 use crate::endpoint::{Endpoint, Login};
 use crate::exit::Code;
 use crate::request_error::Explain;
+use crate::request_limit::{RequestLimit, request_bytes};
 
 /// Matches every version of a znode.
 pub(crate) const ANY_VERSION: i32 = -1;
@@ -43,6 +44,7 @@ pub(crate) struct Session {
     pub(crate) client: Client,
     chroot: String,
     pub(crate) settings: SessionSettings,
+    pub(crate) limit: RequestLimit,
     /// The requests that the server is known to lack, and that are therefore not sent.
     pub(crate) unimplemented: &'static [OpCode],
 }
@@ -77,7 +79,12 @@ impl Session {
         }
         let (client, events) = connected.explain("connect to", &servers)?;
         let chroot = endpoint.chroot.clone();
-        Ok((Self { client, chroot, settings, unimplemented: &[] }, events))
+        let limit = RequestLimit {
+            client: client.clone(),
+            tls: endpoint.tls.clone(),
+            timeout: settings.connect_timeout,
+        };
+        Ok((Self { client, chroot, settings, limit, unimplemented: &[] }, events))
     }
 
     /// Ends the session, which deletes its ephemeral znodes.
@@ -88,6 +95,25 @@ impl Session {
     /// Returns the same session without its chroot.
     pub(crate) fn at_root(&self) -> Self {
         Self { chroot: String::new(), ..self.clone() }
+    }
+
+    /// Runs `work`. If it misses a znode because the whole chroot is missing, the error says so. A
+    /// missing chroot is no error by itself, because a command may be about to create it.
+    pub(crate) async fn naming_chroot<T>(
+        &self,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let result = work.await;
+        let chroot = &self.chroot;
+        if chroot.is_empty()
+            || !result.as_ref().is_err_and(|error| Code::of(error) == Code::NotFound)
+            || self.stat("/").await != Err(Error::Zookeeper(ErrorCode::NoNode))
+        {
+            return result;
+        }
+        let advice =
+            if chroot.contains(',') { " (write it once, after the last server)" } else { "" };
+        result.with_context(|| format!("the chroot {chroot} does not exist{advice}"))
     }
 
     /// Returns the path that the server knows.
@@ -169,20 +195,26 @@ impl Session {
         }
     }
 
-    /// Starts a create. Like the other writes, it is sent at once and never repeated.
-    pub(crate) fn create(&self, path: &str, data: Option<&[u8]>, acl: &[OwnedAcl]) -> Answer {
-        self.create_with_mode(path, data, acl, CreateMode::Persistent, 0)
+    /// Creates a persistent znode. Like the other writes, the request is never repeated.
+    pub(crate) async fn create(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: &[OwnedAcl],
+    ) -> client::Result<Reply> {
+        self.create_with_mode(path, data, acl, CreateMode::Persistent, 0).await
     }
 
-    pub(crate) fn create_with_mode(
+    pub(crate) async fn create_with_mode(
         &self,
         path: &str,
         data: Option<&[u8]>,
         acl: &[OwnedAcl],
         mode: CreateMode,
         ttl_ms: i64,
-    ) -> Answer {
-        self.start_create(OpCode::Create, path, data, acl, mode, ttl_ms)
+    ) -> client::Result<Reply> {
+        let start = || self.start_create(OpCode::Create, path, data, acl, mode, ttl_ms);
+        self.limit.write(request_bytes(&self.absolute(path), data, acl), start).await
     }
 
     /// Returns the path in the response to any create.
@@ -200,7 +232,10 @@ impl Session {
         mode: CreateMode,
         ttl_ms: i64,
     ) -> client::Result<(String, Stat)> {
-        let create = |op| self.start_create(op, path, data, acl, mode, ttl_ms);
+        let bytes = request_bytes(&self.absolute(path), data, acl);
+        let create = |op| {
+            self.limit.write(bytes, move || self.start_create(op, path, data, acl, mode, ttl_ms))
+        };
         match create(OpCode::Create2).await {
             // Apache ZooKeeper 3.4 has only the create that returns no Stat.
             Err(UNIMPLEMENTED) => {
@@ -215,8 +250,9 @@ impl Session {
         }
     }
 
-    /// `usual` is the request for a znode that is no container and has no TTL.
-    fn start_create(
+    /// Sends a create at once, whatever its size. `usual` is the request for a znode that is no
+    /// container and has no TTL.
+    pub(crate) fn start_create(
         &self,
         usual: OpCode,
         path: &str,
@@ -242,7 +278,18 @@ impl Session {
         self.client.start(op, &CreateRequest { path, data, acl, flags })
     }
 
-    pub(crate) fn set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Answer {
+    pub(crate) async fn set_data(
+        &self,
+        path: &str,
+        data: Option<&[u8]>,
+        version: i32,
+    ) -> client::Result<Reply> {
+        let start = || self.start_set_data(path, data, version);
+        self.limit.write(request_bytes(&self.absolute(path), data, &[]), start).await
+    }
+
+    /// Sends a set at once, whatever its size.
+    pub(crate) fn start_set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Answer {
         let path = self.absolute(path);
         let request = SetDataRequest { path: path.as_str().into(), data, version };
         self.client.start(OpCode::SetData, &request)

@@ -13,7 +13,7 @@ mod zkcli_errors;
 mod editor;
 mod events;
 
-use std::io::{self, BufRead as _, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -27,6 +27,7 @@ use crate::console::Console;
 use crate::data::context::{Context, Style};
 use crate::endpoint::Endpoint;
 use crate::exit::{Cause, Code, OutputClosed, Reported};
+use crate::input::InputLimit;
 use crate::request_error::Explain;
 use crate::session::Session;
 use commands::Request;
@@ -43,6 +44,8 @@ pub(crate) struct Command {
     /// Report errors with zkCli's lines and exit codes. zkCli.sh passes this option
     #[arg(long, hide = true)]
     zkcli: bool,
+    #[command(flatten)]
+    limit: InputLimit,
     /// One command to run, instead of reading them from standard input
     #[arg(trailing_var_arg = true, value_name = "COMMAND")]
     words: Vec<String>,
@@ -99,7 +102,7 @@ pub(crate) fn run(
     let result = if is_interactive {
         shell.interact()
     } else if command.words.is_empty() {
-        shell.run_script()
+        shell.run_script(command.limit)
     } else {
         let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
         shell.execute_words(&words)
@@ -150,15 +153,13 @@ impl Shell<'_> {
     }
 
     /// Runs all lines, as zkCli does, and then fails with the code of the first failure.
-    fn run_script(&mut self) -> Result<()> {
+    fn run_script(&mut self, limit: InputLimit) -> Result<()> {
         let (mut number, mut first_failure) = (0, None);
         while !self.has_quit {
             number += 1;
-            let mut bytes = Vec::new();
-            let count = io::stdin().lock().read_until(b'\n', &mut bytes);
-            if count.with_context(|| format!("cannot read line {number} of the script"))? == 0 {
-                break;
-            }
+            let line = limit.read_line(&mut io::stdin().lock());
+            let line = line.with_context(|| format!("cannot read line {number} of the script"))?;
+            let Some(bytes) = line else { break };
             match script_line(&bytes).and_then(|text| self.execute_text(text)) {
                 Err(error) if error.is::<OutputClosed>() => {
                     let message = format!("the script stopped at line {number}: {error}");
@@ -269,6 +270,7 @@ impl Shell<'_> {
         let context = Context { session, console: self.console, style: Style::Shell };
         // A single command from a terminal is no script, so it asks its questions.
         let running = request.run(context, !io::stdin().is_terminal(), self.is_zkcli);
+        let running = session.naming_chroot(running);
         self.runtime.block_on(async {
             if self.editor.is_none() {
                 return running.await;

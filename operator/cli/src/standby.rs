@@ -55,7 +55,7 @@ type Reports = BTreeMap<ServerId, StandbyStatus>;
 impl Command {
     pub(crate) fn run(&self, runtime: &Handle, console: &Console) -> Result<()> {
         let path = self.file.display();
-        let text = std::fs::read_to_string(&self.file).context(format!("cannot read {path}"))?;
+        let text = tls::small_file::read_text(&self.file).context(format!("cannot read {path}"))?;
         let members = Members::read(text.as_bytes()).context(format!("cannot use {path}"))?;
         let key = if self.step == Step::Detach { "follow=" } else { "detach=" };
         let line = text.lines().find(|it| it.starts_with(DIRECTIVES)).unwrap_or_default();

@@ -36,7 +36,7 @@ pub(super) fn read(directory: &Path) -> Result<Endpoint> {
         endpoint.tls = Some(tls);
     }
     if let Some(user) = entry(directory, "username")? {
-        let password = password::read(&directory.join("password"))?;
+        let password = password::read_for_login(&directory.join("password"))?;
         endpoint.sasl = Some(Login { user, password });
     }
     Ok(endpoint)
@@ -60,7 +60,7 @@ pub(super) fn find(root: &Path) -> Result<Option<PathBuf>> {
 
 fn entry(directory: &Path, key: &str) -> Result<Option<String>> {
     let unreadable = || format!("cannot read {}/{key}", redact::path(directory));
-    match std::fs::read_to_string(directory.join(key)) {
+    match tls::small_file::read_text(directory.join(key)) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(unreadable),

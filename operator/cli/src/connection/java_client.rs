@@ -2,14 +2,14 @@
 //! script passes its JVM flags and its `-client-configuration` in variables.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::path::Path;
-use std::{env, fs};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use client::Tls;
 use membership::jvm_flags;
 use sasl::Jaas;
-use tls::{ClientAuth, Password, Settings, Store, redact};
+use tls::{ClientAuth, Password, Settings, Store, redact, small_file};
 
 use super::tls_options::system_bundle;
 use crate::endpoint::{Endpoint, Login};
@@ -31,17 +31,25 @@ pub(crate) fn apply(endpoint: &mut Endpoint) -> Result<Option<String>> {
     if let Some(file) = properties.get(JAAS_FILE).filter(|_| wants_login) {
         let file = file.trim_start_matches('=').trim_start_matches("file:");
         // zkCli continues too. `java.env` often names a file that only the server may read.
-        let text = match read(file) {
+        let text = match small_file::read_credentials(file) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-            Err(error) => return Ok(Some(format!("{JAAS_FILE}: {error:#}; not logging in"))),
+            Err(error) => {
+                let file = redact::path(Path::new(file));
+                return Ok(Some(format!(
+                    "{JAAS_FILE}: cannot read {file}: {error}; not logging in"
+                )));
+            }
         };
-        endpoint.sasl = properties.login(&text).with_context(|| format!("JAAS file {file}"))?;
+        let place = || format!("JAAS file {file}");
+        let jaas = Jaas::parse(&text).with_context(place)?;
+        endpoint.sasl = properties.login(&jaas).with_context(place)?;
+        return Ok(jaas.warning().map(|warning| format!("{}: {warning}", place())));
     }
     Ok(None)
 }
 
 fn read(file: &str) -> Result<Vec<u8>> {
-    fs::read(file).with_context(|| format!("cannot read {}", redact::path(Path::new(file))))
+    small_file::read(file).with_context(|| format!("cannot read {}", redact::path(Path::new(file))))
 }
 
 /// The system properties, overridden by the client's configuration file.
@@ -76,8 +84,8 @@ impl Properties {
         self.get(name).is_some_and(|it| it.eq_ignore_ascii_case(value))
     }
 
-    fn login(&self, text: &str) -> Result<Option<Login>> {
-        let (jaas, lookup) = (Jaas::parse(text)?, |name: &str| self.0.get(name).cloned());
+    fn login(&self, jaas: &Jaas) -> Result<Option<Login>> {
+        let lookup = |name: &str| self.0.get(name).cloned();
         let chosen = self.get("zookeeper.sasl.clientconfig");
         let name = chosen.unwrap_or("Client");
         let Some(section) = jaas.section(name, &lookup) else {

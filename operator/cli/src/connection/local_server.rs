@@ -1,15 +1,15 @@
 //! Finds the server on this host from its `zoo.cfg`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::env;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::Path;
-use std::{env, fs};
 
 use anyhow::{Context, Result, anyhow};
 use client::Tls;
 use membership::{Member, WILDCARD_HOST, parse_id};
-use tls::{ClientAuth, Password, Settings, Store, redact};
+use tls::{ClientAuth, Password, Settings, Store, redact, small_file};
 
 use super::address;
 use crate::endpoint::Endpoint;
@@ -40,8 +40,8 @@ pub(super) fn read(file: &Path, has_address: bool) -> Result<Endpoint> {
 
 impl Keys {
     fn read(file: &Path) -> Result<Self> {
-        let bytes =
-            fs::read(file).with_context(|| format!("cannot read {}", redact::path(file)))?;
+        let bytes = small_file::read(file)
+            .with_context(|| format!("cannot read {}", redact::path(file)))?;
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
         let lines = membership::properties::parse(bytes)
             .map_err(|error| anyhow!("{}:{}: {}", file.display(), error.line, error.message))?;
@@ -109,7 +109,7 @@ impl Keys {
             return Ok(clients.into_values().next().unwrap_or_default());
         }
         let file = Path::new(self.get("dataDir").unwrap_or_default()).join("myid");
-        let text = fs::read_to_string(&file)
+        let text = small_file::read_text(&file)
             .with_context(|| format!("cannot read the server's id from {}", file.display()))?;
         Ok(parse_id(text.trim()).and_then(|id| clients.remove(&id)).unwrap_or_default())
     }

@@ -208,7 +208,8 @@ impl Options {
         if user.contains(':') {
             return Err(Code::Usage.error(format!("--user takes no password. {ADVICE}")));
         }
-        let password = match password::stored(self.password_file.as_deref(), "ZABCLI_PASSWORD")? {
+        let from_file = self.password_file.as_deref().map(password::read_for_login).transpose()?;
+        let password = match from_file.or(password::variable("ZABCLI_PASSWORD")) {
             Some(password) => password,
             None => password::prompt(user)?.ok_or_else(|| {
                 Code::Usage.error(format!("the user {user:?} needs a password. {ADVICE}"))

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
 use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex};
-use secrecy::SecretString;
+use secrecy::{ExposeSecret as _, SecretString};
 
 use crate::escape;
 use crate::exit::Code;
@@ -24,19 +24,32 @@ pub(crate) fn stop_prompting() {
     MAY_PROMPT.store(false, Ordering::Relaxed);
 }
 
-/// Returns the password in `file`, or else the one in the environment variable `variable`.
-pub(super) fn stored(file: Option<&Path>, variable: &str) -> Result<Option<SecretString>> {
-    match file {
-        Some(file) => read(file).map(Some),
-        None => Ok(std::env::var(variable).ok().filter(|text| !text.is_empty()).map(Into::into)),
-    }
+/// Returns the password in an environment variable.
+pub(super) fn variable(name: &str) -> Option<SecretString> {
+    std::env::var(name).ok().filter(|text| !text.is_empty()).map(Into::into)
 }
 
 /// Reads a password file. The byte order mark and the line end that editors add are ignored.
 pub(super) fn read(file: &Path) -> Result<SecretString> {
-    let text = std::fs::read_to_string(file)
+    let text = tls::small_file::read_text(file)
         .with_context(|| format!("cannot read the password file {}", tls::redact::path(file)))?;
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into())
+}
+
+/// Like [`read`], for a login. The `digest` scheme accepts any password, and ACLs that are created
+/// with a wrong one lock the real user out.
+pub(super) fn read_for_login(file: &Path) -> Result<SecretString> {
+    let password = read(file)?;
+    let problem = match password.expose_secret() {
+        "" => "is empty",
+        text if text.contains(['\r', '\n']) => "has more than one line",
+        text if text.contains('\0') => "is encoded in UTF-16 or has other zero bytes",
+        _ => return Ok(password),
+    };
+    Err(Code::Usage.error(format!(
+        "the password file {} {problem}. It must have only the password, in UTF-8",
+        tls::redact::path(file)
+    )))
 }
 
 /// Asks for the password of `owner` without showing it. Returns `None` without a terminal.

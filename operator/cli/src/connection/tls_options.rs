@@ -89,7 +89,8 @@ impl TlsOptions {
             return Ok(settings.with_certificate_resolver(resolver));
         };
         let read = |path: &Path| {
-            std::fs::read(path).with_context(|| format!("cannot read {}", redact::path(path)))
+            tls::small_file::read_credentials(path)
+                .with_context(|| format!("cannot read {}", redact::path(path)))
         };
         settings
             .with_certificate(&read(certificate)?, &read(key)?)
@@ -123,7 +124,8 @@ fn load(role: Role, path: PathBuf, password_file: Option<&Path>) -> Result<tls::
             Role::Keys => Settings { key_store: store, ..settings },
         })
     };
-    let mut result = open(password::stored(password_file, variable)?);
+    let mut result =
+        open(password_file.map(password::read).transpose()?.or(password::variable(variable)));
     if matches!(&result, Err(Error::At { problem, .. }) if **problem == Error::PasswordMissing) {
         let password = password::prompt(&path.display().to_string())?.ok_or_else(|| {
             Code::Usage.error(format!(

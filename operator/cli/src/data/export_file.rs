@@ -2,6 +2,7 @@
 //!
 //! Users keep these files, so every later release must read version 1. `docs/cli.md` describes it.
 
+use std::collections::BTreeMap;
 use std::io::BufRead;
 
 use anyhow::{Context, Result, bail};
@@ -12,10 +13,11 @@ use tree::Owner;
 
 use super::acl_text::JsonEntry;
 use super::import_source::{Znode, ZnodeSource};
-use super::path;
 use super::value::Encoding;
+use super::{path, sequence};
 use crate::escape;
 use crate::exit::Code;
+use crate::input::InputLimit;
 
 const FORMAT: &str = "zab-export";
 const VERSION: u64 = 1;
@@ -72,25 +74,46 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<String> {
     Ok(escape::line(&serde_json::to_string(value)?) + "\n")
 }
 
+/// Reads the line `number` of the file `name`.
+pub(crate) fn read_line(
+    input: &mut impl BufRead,
+    limit: InputLimit,
+    name: &str,
+    number: u64,
+) -> Result<Option<Vec<u8>>> {
+    limit.read_line(input).with_context(|| format!("cannot read line {number} of {name}"))
+}
+
 /// Reads and checks a file, one znode at a time.
 pub(crate) struct Reader<R> {
     input: R,
+    limit: InputLimit,
     name: String,
     line_number: u64,
     root: String,
     /// The path of the last znode, and its ancestors in the file.
     ancestors: Vec<String>,
     count: u64,
+    /// The number after the highest sequential child so far, by parent. The file has no counters.
+    pub(crate) counters: BTreeMap<String, i64>,
     /// The trailer, after the last znode has been read.
     pub(crate) trailer: Option<Trailer>,
 }
 
 impl<R: BufRead> Reader<R> {
     /// Reads the header. `name` names the input in messages.
-    pub(crate) fn new(input: R, name: &str) -> Result<Self> {
-        let (name, root, ancestors) = (name.to_owned(), String::new(), Vec::new());
-        let mut reader =
-            Self { input, name, line_number: 0, root, ancestors, count: 0, trailer: None };
+    pub(crate) fn new(input: R, name: &str, limit: InputLimit) -> Result<Self> {
+        let mut reader = Self {
+            input,
+            limit,
+            name: name.to_owned(),
+            line_number: 0,
+            root: String::new(),
+            ancestors: Vec::new(),
+            count: 0,
+            counters: BTreeMap::new(),
+            trailer: None,
+        };
         let line = reader.line()?.unwrap_or_default();
         let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
         let header = serde_json::from_slice::<Header>(line).ok().filter(|it| it.format == FORMAT);
@@ -119,6 +142,10 @@ impl<R: BufRead> Reader<R> {
             1 + parent.with_context(|| format!("{path} does not follow its parent or a sibling"))?
         };
         self.ancestors.truncate(depth);
+        if let Some((parent, number)) = self.ancestors.last().zip(sequence::number(&path)) {
+            let counter = self.counters.entry(parent.clone()).or_default();
+            *counter = (number + 1).max(*counter);
+        }
         self.ancestors.push(path.clone());
         let data = data.map(|text| encoding.decode(text)).transpose()?;
         let acl: Vec<_> = acl.into_iter().map(JsonEntry::into_entry).collect::<Result<_, _>>()?;
@@ -130,16 +157,13 @@ impl<R: BufRead> Reader<R> {
 
     /// Returns the next line that is not blank.
     fn line(&mut self) -> Result<Option<Vec<u8>>> {
-        let mut line = Vec::new();
-        while line.trim_ascii().is_empty() {
-            line.clear();
+        loop {
             self.line_number += 1;
-            let count = self.input.read_until(b'\n', &mut line);
-            if count.with_context(|| format!("cannot read {}", self.name))? == 0 {
-                return Ok(None);
+            let line = read_line(&mut self.input, self.limit, &self.name, self.line_number)?;
+            if line.as_ref().is_none_or(|line| !line.trim_ascii().is_empty()) {
+                return Ok(line);
             }
         }
-        Ok(Some(line))
     }
 
     fn parse<T: DeserializeOwned>(&self, line: &[u8]) -> Result<T> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use bytes::Bytes;
 use client::Stat;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -15,6 +16,7 @@ use super::walk::{self, Skipped, VisitedZnode, Walk};
 use super::{path, value};
 use crate::console::Progress;
 use crate::exit::Code;
+use crate::input::InputLimit;
 use crate::session::Session;
 use crate::{escape, point, quantity};
 
@@ -61,6 +63,8 @@ pub(crate) struct Filter {
     /// The znode is at least this many levels below the root. 1 leaves out the root
     #[arg(long, value_name = "DEPTH", default_value_t = 0, alias = "mindepth")]
     pub(crate) min_depth: usize,
+    #[command(flatten)]
+    pub(crate) limit: InputLimit,
 }
 
 /// A limit for the time at which data was last set.
@@ -140,10 +144,17 @@ impl Filter {
                 .retain(|it| it.stat.as_ref().map_or(true, |stat| self.admits(it, stat, now_ms)));
             while let Some(pattern) = self.data_regex.as_ref().filter(|_| !entries.is_empty()) {
                 let batch = Vec::from_iter(entries.drain(..walk::batch_length(&entries)));
-                let reads = join_all(batch.iter().map(|it| match_data(session, it, pattern))).await;
+                let reads = join_all(batch.iter().map(|it| read_data(session, it))).await;
                 for (entry, result) in batch.into_iter().zip(reads) {
-                    let stat = skipped.tolerate(result, "read", &entry.path)?.flatten();
-                    found.extend(stat.map(|stat| (entry.path, stat)));
+                    let read = skipped.tolerate(result, "read", &entry.path)?.flatten();
+                    let Some((data, stat)) = read else { continue };
+                    match self.matches_data(pattern, &data) {
+                        Ok(is_match) => found.extend(is_match.then_some((entry.path, stat))),
+                        Err(error) => skipped.add(&escape::line(&format!(
+                            "cannot search the unpacked gzip data of {}: {error}",
+                            entry.path
+                        ))),
+                    }
                 }
             }
             for entry in entries {
@@ -153,6 +164,13 @@ impl Filter {
             report(visited, found)?;
         }
         Ok(())
+    }
+
+    fn matches_data(&self, pattern: &Regex, data: &[u8]) -> Result<bool> {
+        Ok(match value::gzip_decoder(data) {
+            Some(decoder) => pattern.is_match(&self.limit.read_value(decoder)?),
+            None => pattern.is_match(data),
+        })
     }
 
     /// Checks the conditions that need no further request.
@@ -172,13 +190,11 @@ impl Filter {
     }
 }
 
-/// Returns the Stat if the data matches. A verifier never does, because repeated searches would
-/// reveal it.
-async fn match_data(
+/// Returns the data to search. A verifier has none, because repeated searches would reveal it.
+async fn read_data(
     session: &Session,
     entry: &VisitedZnode,
-    pattern: &Regex,
-) -> client::Result<Option<Stat>> {
+) -> client::Result<Option<(Bytes, Stat)>> {
     let stat = entry.stat.clone()?;
     if session.contains_verifier(&entry.path) {
         return Ok(None);
@@ -187,8 +203,7 @@ async fn match_data(
         0 => (None, stat),
         _ => session.data(&entry.path).await?,
     };
-    let data = data.unwrap_or_default();
-    Ok(pattern.is_match(value::gunzip(&data).as_deref().unwrap_or(&data)).then_some(stat))
+    Ok(Some((data.unwrap_or_default(), stat)))
 }
 
 /// Translates a shell pattern into a regular expression for the whole name.

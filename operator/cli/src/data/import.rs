@@ -1,7 +1,7 @@
 //! `import`. It reads the file twice, so that a damaged file or a conflict changes nothing.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read, Seek};
+use std::io::{self, BufRead, BufReader, Cursor, Seek};
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 
@@ -10,12 +10,16 @@ use serde_json::json;
 
 use super::acl_text::{self, AclArgument};
 use super::context::Context;
-use super::export_file::Reader;
+use super::export_file::{self, Reader};
 use super::import_run::{Existing, Run};
 use super::import_source::ZnodeSource as _;
 use super::import_tenant::TenantChroot;
 use super::path;
+use super::sequence::{self, Counters};
 use crate::exit::Code;
+use crate::input::InputLimit;
+
+const STOPPED: &str = "the import stopped, and its earlier writes remain";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
@@ -36,6 +40,11 @@ pub(crate) struct Import {
     /// Give new znodes this ACL instead of the file's, and keep the ACLs of existing znodes
     #[arg(long, value_parser = acl_text::parse)]
     acl: Option<AclArgument>,
+    /// Raise a znode's sequence counter by at most this much. Each step is a create and a delete
+    #[arg(long, value_name = "COUNT", default_value_t = sequence::STEPS_DEFAULT)]
+    max_sequence_steps: u32,
+    #[command(flatten)]
+    limit: InputLimit,
 }
 
 trait Input: BufRead + Seek {}
@@ -45,7 +54,7 @@ impl<T: BufRead + Seek> Input for T {}
 impl Import {
     pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
         let (console, name) = (context.console, self.name());
-        let mut input = self.open().with_context(|| format!("cannot read {name}"))?;
+        let mut input = self.open(&name)?;
         let start = input.stream_position()?;
         let run = Run {
             context,
@@ -59,7 +68,7 @@ impl Import {
             },
             is_dry_run: self.dry_run,
         };
-        let mut reader = Reader::new(&mut input, &name)?;
+        let mut reader = Reader::new(&mut input, &name, self.limit)?;
         let target = context.session.absolute(run.target.unwrap_or(reader.root()));
         let mut overwrite = "--overwrite".to_owned();
         if let Some(chroot) = TenantChroot::around(context.session, &target).await {
@@ -70,10 +79,10 @@ impl Import {
                 overwrite = chroot.options();
             }
             input.seek(io::SeekFrom::Start(start))?;
-            reader = Reader::new(&mut input, &name)?;
+            reader = Reader::new(&mut input, &name, self.limit)?;
         }
         let mut counts = run.check(&mut reader).await?;
-        if let Some(trailer) = reader.trailer.filter(|trailer| trailer.incomplete > 0) {
+        if let Some(trailer) = reader.trailer.as_ref().filter(|trailer| trailer.incomplete > 0) {
             let znodes = path::znodes(trailer.incomplete);
             console.warn(format_args!("the export is incomplete: it could not read {znodes}"));
         }
@@ -83,11 +92,22 @@ impl Import {
                 path::znodes(counts.conflicts)
             )));
         }
+        let root = reader.root().to_owned();
+        let wanted = reader.counters;
         if !self.dry_run {
             input.seek(io::SeekFrom::Start(start))?;
-            let written = run.write(&mut Reader::new(&mut input, &name)?, counts.total()).await;
-            counts = written.context("the import stopped, and its earlier writes remain")?;
+            let written =
+                run.write(&mut Reader::new(&mut input, &name, self.limit)?, counts.total()).await;
+            counts = written.context(STOPPED)?;
         }
+        let counters = Counters {
+            context,
+            target: run.target.unwrap_or(&root),
+            steps_max: self.max_sequence_steps,
+            is_dry_run: self.dry_run,
+        };
+        // A low counter gets only a warning, because ten digits in a name may as well be a time.
+        counters.raise(&root, wanted).await.context(STOPPED)?;
         let mut value = json!(counts);
         value["dryRun"] = json!(self.dry_run);
         let prefix = if self.dry_run { "Dry run: " } else { "" };
@@ -101,17 +121,23 @@ impl Import {
         }
     }
 
-    fn open(&self) -> io::Result<Box<dyn Input>> {
-        let mut file = match self.file.as_os_str() == "-" {
-            true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
-            false => File::open(&self.file)?,
+    fn open(&self, name: &str) -> Result<Box<dyn Input>> {
+        let file = match self.file.as_os_str() == "-" {
+            true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            false => File::open(&self.file),
         };
-        if file.metadata()?.is_file() {
-            return Ok(Box::new(BufReader::new(file)));
+        let mut input = BufReader::new(file.with_context(|| format!("cannot read {name}"))?);
+        if input.get_ref().metadata()?.is_file() {
+            return Ok(Box::new(input));
         }
         // A pipe can be read only once, and a server's pod has no directory for a copy.
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        Ok(Box::new(Cursor::new(bytes)))
+        let mut copy = Vec::new();
+        for number in 1.. {
+            let line = export_file::read_line(&mut input, self.limit, name, number)?;
+            let Some(line) = line else { break };
+            copy.extend(line);
+            copy.push(b'\n');
+        }
+        Ok(Box::new(Cursor::new(copy)))
     }
 }

@@ -10,6 +10,7 @@ use super::walk::WINDOW;
 use super::{acl_text, path};
 use crate::exit::Code;
 use crate::request_error::Explain;
+use crate::request_limit::request_bytes;
 use crate::session::{ANY_VERSION, Session};
 
 /// How a znode of the source relates to the ensemble.
@@ -30,6 +31,18 @@ pub(super) struct Item {
     pub(super) znode: Znode,
     pub(super) has_children: bool,
     pub(super) state: State,
+}
+
+impl Item {
+    /// Returns the size of the request that writes the data, or 0 if the ensemble has that data.
+    pub(super) fn request_bytes(&self, session: &Session) -> u64 {
+        let acl = match self.state {
+            State::Missing => self.znode.acl.as_slice(),
+            State::Different { data: Some(_), .. } => &[],
+            State::Different { data: None, .. } | State::Same => return 0,
+        };
+        request_bytes(&session.absolute(&self.znode.path), self.znode.data.as_deref(), acl)
+    }
 }
 
 pub(super) struct Plan<'a> {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use anyhow::Result;
 use client::{Error, ErrorCode, OwnedAcl};
+use planner::stored::from_backup_json::REQUEST_BYTES_DEFAULT;
 use serde::Serialize;
 use serde_json::json;
 
@@ -14,6 +15,7 @@ use super::import_tenant::TenantChroot;
 use super::import_writer::Writer;
 use crate::console::{Console, Progress};
 use crate::exit::Code;
+use crate::request_error::Explain as _;
 
 /// What happens to an existing znode that differs from the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,12 +111,17 @@ impl Run<'_> {
         }
         let (bar, mut counts) =
             (console.progress("Checking", Progress::Counter), Counts::default());
+        let mut largest = (0, String::new());
         while let items = plan.next().await?
             && !items.is_empty()
         {
             for item in &items {
                 let action = self.action(item.state);
                 counts.add(action);
+                let bytes = item.request_bytes(session);
+                if bytes > largest.0 && matches!(action, Action::Create | Action::Overwrite) {
+                    largest = (bytes, item.znode.path.clone());
+                }
                 if self.is_dry_run && action != Action::None {
                     console.show(&to_json(item, action), || describe(item, action))?;
                 } else if action == Action::Conflict {
@@ -123,7 +130,23 @@ impl Run<'_> {
             }
             bar.inc(items.len() as u64);
         }
+        self.check_size(largest.0, &largest.1).await?;
         Ok(counts)
+    }
+
+    /// Fails if the server is known to refuse the write of `path`, and warns if that is likely.
+    async fn check_size(&self, bytes: u64, path: &str) -> Result<()> {
+        match self.context.session.limit.check(bytes).await {
+            Err(Error::TooLarge { limit: None, .. }) => {
+                self.context.console.warn(format_args!(
+                    "the request for {path} has {bytes} bytes, but jute.maxbuffer allows \
+                     {REQUEST_BYTES_DEFAULT} by default. The {} needs a server with a higher limit",
+                    self.verb
+                ));
+                Ok(())
+            }
+            result => result.explain(self.verb, path),
+        }
     }
 
     /// Compares again, and writes. `total` is the number of znodes that the check counted.

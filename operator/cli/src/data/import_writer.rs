@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use client::{Answer, CreateMode, Error, ErrorCode, OwnedAcl};
+use jute::OpCode;
 use tree::Owner;
 
 use super::import_acl::{self, Importer};
@@ -27,11 +28,13 @@ struct Sent {
     path: String,
     /// Whether the import can continue if another client has created the znode in the meantime.
     may_exist: bool,
+    /// The size of a request that has data.
+    bytes: u64,
 }
 
 impl Sent {
     fn change(answer: Answer, action: &'static str, path: String) -> Self {
-        Self { answer, action, path, may_exist: false }
+        Self { answer, action, path, may_exist: false, bytes: 0 }
     }
 }
 
@@ -55,6 +58,7 @@ impl<'a> Writer<'a> {
 
     /// Starts the writes that give a znode the source's data and ACL.
     pub(super) fn start(&mut self, item: Item) {
+        let bytes = item.request_bytes(self.session);
         let Znode { path, depth, data, acl, owner } = item.znode;
         self.close_to(depth);
         let parent_inherits = self.ancestors.last().is_some_and(|parent| parent.inherits);
@@ -69,15 +73,27 @@ impl<'a> Writer<'a> {
                     Owner::Ttl { ttl_ms } => (CreateMode::PersistentTtl, ttl_ms),
                     Owner::Persistent | Owner::Session(_) => (CreateMode::Persistent, 0),
                 };
-                let answer =
-                    self.session.create_with_mode(&path, data.as_deref(), first, mode, ttl_ms);
+                let answer = self.session.start_create(
+                    OpCode::Create,
+                    &path,
+                    data.as_deref(),
+                    first,
+                    mode,
+                    ttl_ms,
+                );
                 let may_exist = self.keeps_existing && temporary.is_none();
-                self.sent.push(Sent { answer, action: "create", path: path.clone(), may_exist });
+                self.sent.push(Sent {
+                    answer,
+                    action: "create",
+                    path: path.clone(),
+                    may_exist,
+                    bytes,
+                });
             }
             State::Different { data: data_version, acl: acl_version } => {
                 if let Some(version) = data_version {
-                    let answer = self.session.set_data(&path, data.as_deref(), version);
-                    self.sent.push(Sent::change(answer, "set", path.clone()));
+                    let answer = self.session.start_set_data(&path, data.as_deref(), version);
+                    self.sent.push(Sent { bytes, ..Sent::change(answer, "set", path.clone()) });
                 }
                 if let Some(version) = acl_version {
                     temporary = self.importer.temporary_acl(&acl, item.has_children, false);
@@ -94,15 +110,20 @@ impl<'a> Writer<'a> {
     /// Waits for all writes in flight, and returns the first failure.
     pub(super) async fn wait(&mut self) -> Result<()> {
         let mut result = Ok(());
-        for Sent { answer, action, path, may_exist } in self.sent.drain(..) {
+        let mut lost = Vec::new();
+        for Sent { answer, action, path, may_exist, bytes } in self.sent.drain(..) {
             match answer.await {
                 Err(Error::Zookeeper(ErrorCode::NodeExists)) if may_exist => {
                     self.preempted.push(path);
                 }
+                Err(Error::ConnectionLoss) => lost.push((bytes, action, path)),
                 answer => result = result.and(answer.map(|_| ()).explain(action, &path)),
             }
         }
-        result
+        result?;
+        // A request that is too large also loses the responses to the small ones around it.
+        let Some((bytes, action, path)) = lost.into_iter().max() else { return Ok(()) };
+        Err(self.session.limit.explain_loss(bytes).await).explain(action, &path)
     }
 
     /// Replaces the remaining temporary ACLs. It is needed after a failure too.

@@ -4,6 +4,9 @@ use std::borrow::Cow;
 
 use anyhow::{Result, anyhow};
 
+/// The longest path. No request with a longer one fits into the default `jute.maxbuffer`.
+const BYTES_MAX: usize = 1 << 20;
+
 /// Parses a path argument. A final slash is an error: `/app/$name` with an empty variable must not
 /// change `/app`.
 pub(crate) fn parse(text: &str) -> Result<String> {
@@ -16,7 +19,9 @@ pub(crate) fn parse_for_reading(text: &str) -> Result<String> {
 }
 
 pub(crate) fn check(path: &str) -> Result<()> {
-    if tree::path::is_valid(path) {
+    if path.len() > BYTES_MAX {
+        Err(anyhow!("a path has at most {BYTES_MAX} bytes"))
+    } else if tree::path::is_valid(path) {
         Ok(())
     } else if path.starts_with('/') && path.ends_with('/') {
         Err(anyhow!("a path does not end with /"))

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::io::{Read, Write as _};
+use std::fs::File;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
@@ -13,8 +14,9 @@ use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::Code;
+use crate::input::InputLimit;
 
-/// The largest value that is unpacked. A znode of 1 MiB can unpack to a GiB.
+/// The largest value that is unpacked to be shown. A znode of 1 MiB can unpack to a GiB.
 const UNPACKED_BYTES_MAX: u64 = 16 << 20;
 
 /// The data of a write.
@@ -29,6 +31,8 @@ pub(crate) struct Input {
     /// Decode the data from Base64
     #[arg(short, long)]
     base64: bool,
+    #[command(flatten)]
+    limit: InputLimit,
 }
 
 impl Input {
@@ -37,12 +41,11 @@ impl Input {
         let mut data = match (&self.data, &self.file) {
             (Some(data), _) => data.as_encoded_bytes().to_vec(),
             (None, Some(file)) if file.as_os_str() == "-" => {
-                let mut data = Vec::new();
-                std::io::stdin().read_to_end(&mut data).context("cannot read standard input")?;
-                data
+                self.limit.read_value(std::io::stdin()).context("cannot read standard input")?
             }
             (None, Some(file)) => {
-                std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?
+                let read = || self.limit.read_value(File::open(file)?);
+                read().with_context(|| format!("cannot read {}", file.display()))?
             }
             (None, None) => return Ok(None),
         };
@@ -92,10 +95,12 @@ fn from_base64(text: &[u8]) -> Result<Vec<u8>> {
 
 /// Returns the contents of gzip data. Returns `None` for other, damaged or very large data.
 pub(crate) fn gunzip(data: &[u8]) -> Option<Vec<u8>> {
-    let decoder = data.starts_with(&[0x1f, 0x8b]).then(|| MultiGzDecoder::new(data))?;
-    let mut contents = Vec::new();
-    let length = decoder.take(UNPACKED_BYTES_MAX + 1).read_to_end(&mut contents).ok()?;
-    (length as u64 <= UNPACKED_BYTES_MAX).then_some(contents)
+    tls::small_file::read_at_most(gzip_decoder(data)?, UNPACKED_BYTES_MAX).ok()
+}
+
+/// Returns a reader of the contents, if `data` starts with gzip's signature and its only method.
+pub(crate) fn gzip_decoder(data: &[u8]) -> Option<MultiGzDecoder<&[u8]>> {
+    data.starts_with(&[0x1f, 0x8b, 8]).then(|| MultiGzDecoder::new(data))
 }
 
 pub(crate) fn gzip(contents: &[u8]) -> Result<Vec<u8>> {

@@ -13,6 +13,10 @@ use crate::exit::Code;
 use crate::request_error::Explain;
 use crate::session::{ANY_VERSION, Session};
 
+/// The most levels that `--parents` accepts. Each parent takes two requests with its whole path, so
+/// the work grows with the square of the levels.
+const LEVELS_MAX: usize = 1000;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
     /// The znode, or the prefix of a sequential znode
@@ -58,6 +62,12 @@ impl Create {
         let acl = acl.map_or_else(acl_text::open, |acl| acl.0);
         context.warn_of_passwords(&acl);
         if self.parents {
+            let levels = path.matches('/').count();
+            if levels > LEVELS_MAX {
+                return Err(Code::Usage.error(format!(
+                    "the path has {levels} levels, but --parents allows {LEVELS_MAX}"
+                )));
+            }
             create_parents(session, &path, &acl).await?;
         }
         let ttl_ms = self.ttl.unwrap_or(0);

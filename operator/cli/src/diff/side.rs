@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
     pub(super) async fn fill(&mut self) -> Result<()> {
         if self.ready.is_empty() {
             self.ready.extend(self.side.named(match &mut self.position {
-                Position::Running(walk) => walk.next().await,
+                Position::Running(walk) => walk.session.naming_chroot(walk.next()).await,
                 Position::Files(walk) => walk.next().map(Vec::from_iter),
             })?);
         }

@@ -8,11 +8,9 @@ use anyhow::{Context as _, Result};
 use membership::properties::{self, Property};
 use store::Dir;
 use store::offline::{Directories, FileKind};
+use tls::small_file;
 
 use crate::exit::Code;
-
-/// The largest file that is read as a configuration. Real ones have a few kilobytes.
-const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct LogDirectory {
@@ -84,10 +82,10 @@ fn read_config(path: &Path, bytes: u64) -> Result<Directories> {
             path.display()
         ))
     };
-    if bytes > CONFIG_BYTES_MAX {
+    if bytes > small_file::BYTES_MAX {
         return Err(unknown());
     }
-    let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = small_file::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
     // A syntax error may quote a password.
     let keys = properties::parse(text).map_err(|_| unknown())?;

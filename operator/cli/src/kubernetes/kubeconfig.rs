@@ -91,7 +91,9 @@ fn shown(file: &str) -> String {
 fn authorities(cluster: &Cluster) -> Result<Option<Vec<Vec<u8>>>> {
     let text = match (&cluster.certificate_authority_data, &cluster.certificate_authority) {
         (Some(data), _) => STANDARD.decode(data)?,
-        (None, Some(file)) => std::fs::read(file).with_context(|| shown(file))?,
+        (None, Some(file)) => {
+            tls::small_file::read_credentials(file).with_context(|| shown(file))?
+        }
         (None, None) => return Ok(None),
     };
     let certificates = pem::parse_many(text)?.into_iter().filter(|it| it.tag() == "CERTIFICATE");
@@ -109,14 +111,20 @@ fn default_files() -> Vec<PathBuf> {
 
 fn read(file: &Path) -> Result<Kubeconfig> {
     let name = tls::redact::path(file);
+    let unreadable = |cause: std::io::Error| {
+        Code::Usage.error(format!("cannot read the kubeconfig file {name}: {cause}"))
+    };
+    // The library has no limit, and must open the file itself to resolve its relative paths. A pipe
+    // can be read only once.
+    if file.is_file() {
+        tls::small_file::read_credentials(file).map_err(unreadable)?;
+    }
     Kubeconfig::read_from(file).map_err(|error| match error {
         // The parser's message quotes the nearby lines, which may hold a token or a key.
         KubeconfigError::Parse(_) => Code::Usage.error(format!(
             "{name} is not a valid kubeconfig file. `kubectl config view` shows the mistake"
         )),
-        KubeconfigError::ReadConfig(cause, _) => {
-            Code::Usage.error(format!("cannot read the kubeconfig file {name}: {cause}"))
-        }
+        KubeconfigError::ReadConfig(cause, _) => unreadable(cause),
         other => unusable(&other),
     })
 }

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use crate::backup::store_options::StoreArguments;
 use crate::data::acl_text::{self, AclArgument};
-use crate::data::path;
+use crate::data::{path, sequence};
 use crate::exit::Code;
 use crate::point;
 use crate::result_file::ResultFile;
@@ -124,7 +124,8 @@ pub(super) struct SubtreeOptions {
     #[arg(long, value_parser = acl_text::parse, conflicts_with = "data_dir")]
     pub(super) acl: Option<AclArgument>,
     /// Raise a znode's sequence counter by at most this much. Each step is a create and a delete
-    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000, conflicts_with = "data_dir")]
+    #[arg(long, value_name = "COUNT", default_value_t = sequence::STEPS_DEFAULT)]
+    #[arg(conflicts_with = "data_dir")]
     pub(super) max_sequence_steps: u32,
 }
 

@@ -5,7 +5,7 @@ use client::OwnedAcl;
 use tree::{ChildNames, DataTree, Owner};
 
 use crate::data::import_source::{Znode, ZnodeSource};
-use crate::data::path;
+use crate::data::{path, sequence};
 
 /// Iterates over a subtree in depth-first order, with the depth of each znode. It leaves out
 /// ephemeral znodes and `/zookeeper`, which belong to the old sessions and servers.
@@ -24,7 +24,7 @@ impl<'a> Walk<'a> {
         Self { tree, root: root.path(), first: Some(root), stack: Vec::new(), ephemerals: 0 }
     }
 
-    pub(super) fn advance(&mut self) -> Option<(tree::Znode<'a>, usize)> {
+    fn advance(&mut self) -> Option<(tree::Znode<'a>, usize)> {
         loop {
             let node = self.first.take().or_else(|| self.next_child())?;
             if matches!(node.owner(), Owner::Session(_)) {
@@ -34,6 +34,15 @@ impl<'a> Walk<'a> {
                 return Some((node, self.stack.len() - 1));
             }
         }
+    }
+
+    /// Returns the path and the sequence counter of each znode that has a sequential child.
+    pub(super) fn counters(mut self) -> impl Iterator<Item = (String, i64)> {
+        std::iter::from_fn(move || self.advance()).filter_map(|(node, _)| {
+            let counter = i64::from(node.persisted().cversion);
+            let mut numbers = node.children().filter_map(|name| sequence::number(&name));
+            numbers.any(|number| number < counter).then(|| (node.path(), counter))
+        })
     }
 
     fn next_child(&mut self) -> Option<tree::Znode<'a>> {

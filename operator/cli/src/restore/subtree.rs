@@ -13,12 +13,12 @@ use tree::{DataTree, Owner};
 
 use super::load;
 use super::options::Options;
-use super::sequence::Counters;
 use super::source::Walk;
 use crate::backup::failure::convert;
 use crate::console::{Console, Progress};
 use crate::data::context::{Context, Style};
 use crate::data::import_run::{Existing, Run};
+use crate::data::sequence::Counters;
 use crate::data::{path, stat_text};
 use crate::exit::Code;
 use crate::files::format::{self, count};
@@ -228,7 +228,7 @@ async fn write(
     }
     let counters =
         Counters { context, target: into, steps_max: subtree.max_sequence_steps, is_dry_run };
-    let sequences = counters.raise(walk()).await.context(STOPPED)?;
+    let sequences = counters.raise(root, walk().counters()).await.context(STOPPED)?;
     for (name, value) in json!(counts).as_object().into_iter().flatten() {
         result[name] = value.clone();
     }

@@ -66,9 +66,9 @@ impl Reconfig {
     pub(super) async fn run(&self, context: Context<'_>) -> Result<()> {
         let mut members = self.members.clone();
         if let Some(file) = &self.file {
-            let text = std::fs::read_to_string(file)
+            let text = tls::small_file::read_text(file)
                 .with_context(|| format!("cannot read {}", file.display()))?;
-            let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+            let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
             let is_member = |line: &&str| !line.is_empty() && !line.starts_with(['#', '!']);
             let lines = lines.filter(is_member).filter(|line| !line.starts_with("version"));
             members = Some(lines.collect::<Vec<_>>().join(","));

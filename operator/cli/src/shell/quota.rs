@@ -84,8 +84,8 @@ impl Quota {
 
     async fn write_limits(&self, limits: &Values, version: i32) -> Result<()> {
         let path = self.path(LIMITS);
-        let answer = self.session.set_data(&path, Some(limits.text().as_bytes()), version);
-        answer.await.map(|_| ()).explain("set", &path)
+        let answer = self.session.set_data(&path, Some(limits.text().as_bytes()), version).await;
+        answer.map(|_| ()).explain("set", &path)
     }
 
     /// Fails if a znode above or below the target has a quota, because servers apply only one.

@@ -52,7 +52,9 @@ fn partly_deleted() -> Report {
 fn request(call: &Call<'_>, error: &Error, is_read: bool, path: &str) -> Option<Report> {
     let code = match error {
         Error::Zookeeper(code) => *code,
-        Error::ConnectionLoss | Error::NotConnected { .. } => ErrorCode::ConnectionLoss,
+        Error::ConnectionLoss | Error::NotConnected { .. } | Error::TooLarge { .. } => {
+            ErrorCode::ConnectionLoss
+        }
         Error::SessionExpired | Error::Closed => ErrorCode::SessionExpired,
         _ => return None,
     };

@@ -47,6 +47,51 @@ fn server_list_has_failover_and_a_chroot() {
 }
 
 #[test]
+fn missing_chroot_is_named_and_can_be_created() {
+    let server = Server::start("");
+    let address = &server.address;
+    let on = |servers: &str, line: &str| {
+        run(server.command(&["--server", servers]).args(line.split(' ')), b"")
+    };
+    let once = format!("{address},{address}/kafka");
+    for line in ["ls", "get /a", "create /a", "export", "shell ls /", &format!("diff {address}")] {
+        let error = on(&once, line).failure(3);
+        assert!(error.contains("the chroot /kafka does not exist: "), "{line}: {error}");
+    }
+    on(&once, "create /").success();
+    assert!(!on(&once, "get /a").failure(3).contains("chroot"));
+    let error = on(&format!("{address}/kafka,{address}/kafka"), "ls").failure(3);
+    assert!(error.contains(&format!("the chroot /kafka,{address}/kafka does not")), "{error}");
+    assert!(error.contains("once, after the last server"), "{error}");
+}
+
+#[test]
+fn password_file_has_exactly_one_password() {
+    let server = Server::start("");
+    let acl = format!("digest:{}:r", tree::acl::digest_id("alice: pass word"));
+    server.run(&["create", "/own", "--acl", &acl]).success();
+    let read = |file: &str, input: &[u8]| {
+        let login = ["get", "/own", "--user=alice", "--digest", "--password-file", file];
+        run(&mut server.command(&login), input)
+    };
+    for end in ["", "\n", "\r\n", "\r", "\n\n"] {
+        read(&server.write("password", format!(" pass word{end}")), b"").success();
+    }
+    read("/dev/stdin", b"\xef\xbb\xbf pass word\n").success();
+    for (content, cause) in [
+        (&b""[..], "is empty"),
+        (b"\xef\xbb\xbf\r\n", "is empty"),
+        (b" pass word\n# A note\n", "more than one line"),
+        (b" pass word\r# A note", "more than one line"),
+        (b"\n pass word", "more than one line"),
+        (b"p\0w\0", "UTF-16"),
+    ] {
+        let error = read(&server.write("password", content), b"").failure(2);
+        assert!(error.contains(cause) && !error.contains("pass word"), "{error}");
+    }
+}
+
+#[test]
 fn server_config_has_the_servers_syntax_and_must_name_a_port() {
     let server = Server::start("");
     server.run(&["create", "/here"]).success();
@@ -94,6 +139,8 @@ fn tls_takes_pem_pkcs12_and_jks() {
     for (trusted, own) in pairs {
         assert!(connect(trusted, own, &[], &passwords).success().contains("x509: CN=localhost"));
     }
+    // Unlike a login, a store may have an empty password.
+    connect("ca.crt", "p256.pem", &["--tls-cert-password-file=/dev/null"], &[]).success();
     connect("ca.crt", "p256.pem", &["--tls-key", &store("p256.pem")], &[]).success();
     assert!(connect("ca.crt", "openssl.p12", &[], &[]).failure(2).contains("ZABCLI_TLS_CERT_PASS"));
     let error = connect("ca.crt", "p256.pem", &["--tls-server-name", "other"], &[]).failure(6);

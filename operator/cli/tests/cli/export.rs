@@ -3,6 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use serde_json::json;
+
 use crate::command::{Outcome, quoted_command, run, word_after};
 use crate::server::Server;
 
@@ -14,6 +16,17 @@ const FILE: &str = r#"{"format":"zab-export","version":1,"root":"/app"}
 {"path":"/app/empty/text","data":"é\n\u009b","encoding":"utf-8","acl":[{"scheme":"world","id":"anyone","permissions":"rwa"}]}
 {"znodes":4,"incomplete":0}
 "#;
+
+/// Returns an export of these paths and values, with open ACLs.
+pub(crate) fn file_of(znodes: &[(&str, &str)]) -> String {
+    let acl = json!([{"scheme": "world", "id": "anyone", "permissions": "cdrwa"}]);
+    let header = json!({"format": "zab-export", "version": 1, "root": znodes[0].0});
+    let line = |(path, data): &(&str, &str)| {
+        format!("{}\n", json!({"path": path, "data": data, "acl": acl}))
+    };
+    let lines = String::from_iter(znodes.iter().map(line));
+    format!("{header}\n{lines}{}\n", json!({"znodes": znodes.len()}))
+}
 
 fn import(server: &Server, options: &[&str], file: &str) -> Outcome {
     run(server.command(&["import", "-"]).args(options), file.as_bytes())
@@ -61,6 +74,50 @@ fn import_overwrites_only_when_told_to() {
     assert_eq!(server.run(&["get", "/app"]).success(), "mine");
     assert!(import(&server, &[overwrite], FILE).stderr.contains("overwrite /app"));
     assert_eq!(server.run(&["export", "/app"]).success(), FILE);
+}
+
+#[test]
+fn import_reads_every_kind_of_line_end_and_counts_the_lines() {
+    let server = Server::start("");
+    for (end, target) in [("\r", "/cr"), ("\r\n", "/crlf")] {
+        let file = server.write("saved", FILE.replace('\n', end));
+        server.run(&["import", &file, "--to", target]).success();
+        assert_eq!(server.run(&["export", target]).success(), FILE.replace("/app", target));
+        let damaged = FILE.replace('\n', end).replace("AP8K", "?");
+        assert!(import(&server, &[], &damaged).failure(2).contains("line 3: the data"));
+    }
+}
+
+#[test]
+fn imported_queue_continues_after_its_highest_entry() {
+    let server = Server::start("");
+    let file = file_of(&[
+        ("/app", ""),
+        ("/app/queue", ""),
+        ("/app/queue/a-0000000009", ""),
+        ("/app/queue/a-0000000009/detail", ""),
+        ("/app/queue/b-0000000005", ""),
+    ]);
+    let next = |root| server.run(&["create", "-s", &format!("{root}/queue/")]).success();
+    import(&server, &["--dry-run"], &file).success();
+    assert_eq!(import(&server, &[], &file).stderr, "");
+    assert_eq!(next("/app"), "/app/queue/0000000010\n");
+    import(&server, &[], &file).success();
+    assert_eq!(next("/app"), "/app/queue/0000000011\n");
+
+    let limited = import(&server, &["--to=/copy", "--max-sequence-steps=7"], &file);
+    let steps =
+        ["--max-sequence-steps", word_after(&limited.stderr, "needs --max-sequence-steps ")];
+    assert_eq!((limited.code, next("/copy").as_str()), (Some(0), "/copy/queue/0000000002\n"));
+    import(&server, &[&["--to=/copy"], &steps[..]].concat(), &file).success();
+    assert_eq!(next("/copy"), "/copy/queue/0000000010\n");
+
+    for (root, acl) in [("/no-delete", "world:anyone:cra"), ("/no-read", "world:anyone:cd")] {
+        let denied = import(&server, &["--to", root, "--acl", acl], &file);
+        assert!(denied.stderr.contains("warning: cannot raise the sequence counter"), "{denied:?}");
+        denied.success();
+        assert_eq!(next(root), format!("{root}/queue/0000000002\n"));
+    }
 }
 
 #[test]

@@ -75,6 +75,27 @@ fn each_condition_selects_its_znodes() {
 }
 
 #[test]
+fn gzip_value_is_searched_or_reported() {
+    let server = Server::start("");
+    let pack = |contents: &[u8]| {
+        let mut packed = GzEncoder::new(Vec::new(), flate2::Compression::default());
+        packed.write_all(contents).unwrap();
+        packed.finish().unwrap()
+    };
+    let store = |data: &[u8]| run(&mut server.command(&["set", "/", "-f", "-"]), data).success();
+    let find = |options: &[&str]| server.run(&[&["find", "--data-regex=needle"], options].concat());
+    // A gzip file may have several members. These unpack to 33 MB.
+    store(&[pack(&[0; 100_000]).repeat(330), pack(b"needle")].concat());
+    let error = find(&[]).failure(7);
+    assert!(error.contains("cannot search the unpacked gzip data of /: it is larger"), "{error}");
+    assert_eq!(find(&[word_after(&error, "limit, pass "), "40MB"]).success(), "/\n");
+    store(&pack(b"needle")[..12]);
+    assert!(find(&[]).failure(7).contains("cannot search the unpacked gzip data of /"));
+    store(b"\x1f\x8b is no gzip, needle");
+    assert_eq!(find(&[]).success(), "/\n");
+}
+
+#[test]
 fn old_parent_gets_one_warning_and_the_manual_deletes_only_old_znodes() {
     let server = Server::start("");
     let old = "create /jobs\ncreate /jobs/old\ncreate /jobs/used\ncreate /jobs/used/old";

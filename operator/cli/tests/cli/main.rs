@@ -13,6 +13,7 @@ mod export;
 mod files;
 mod find;
 mod kubernetes;
+mod limits;
 mod proxy;
 mod restore;
 mod secrets;

@@ -71,6 +71,18 @@ fn latin_1_is_skipped_in_a_comment_and_fails_only_its_own_command() {
 }
 
 #[test]
+fn script_may_have_any_line_end() {
+    let server = Server::start("");
+    for end in ["\n", "\r\n", "\r"] {
+        let lines = ["# A comment", "create -e /a 1", "", "get /missing", "set /a -f -", "2"];
+        assert!(server.shell(&lines.join(end)).failure(3).contains("first failure in line 4"));
+        let lines = ["create -e /a 1", "get /a", "set / -f -", "2"];
+        assert_eq!(server.shell(&lines.join(end)).success(), "1\n");
+        assert_eq!(server.run(&["get", "/"]).success(), "2");
+    }
+}
+
+#[test]
 fn version_may_follow_the_other_arguments() {
     let server = Server::start("");
     assert_eq!(server.shell("create /a\nset /a x 0\nset /a y -1\nget /a").success(), "y\n");

@@ -1,21 +1,24 @@
-//! Raises the sequence counters of restored znodes to their archived values.
+//! Raises the sequence counters of imported and restored znodes.
 //!
 //! A recreated znode counts its children from zero again. Its next sequential child would sort
-//! before the restored ones. Its name could also be taken, and since a failed create does not raise
+//! before the older ones. Its name could also be taken, and since a failed create does not raise
 //! the counter, every later create would fail too.
 
 use anyhow::Result;
 use client::{Error, ErrorCode, Stat};
 
-use super::source::Walk;
+use super::context::Context;
+use super::path;
 use crate::console::Progress;
-use crate::data::context::Context;
-use crate::data::import_source::ZnodeSource;
-use crate::data::path;
 use crate::request_error::{self, Explain};
+
+/// The default of `--max-sequence-steps`. Every step is a create and a delete in the log.
+pub(crate) const STEPS_DEFAULT: u32 = 1_000_000;
 
 /// The child that is created and deleted to raise a counter. No client ever finds it.
 const CHILD: &str = "zab-restore-sequence";
+
+const ACTION: &str = "raise the sequence counter of";
 
 /// The size of one request, far below the default `jute.maxbuffer`.
 const REQUEST_BYTES: usize = 128 * 1024;
@@ -23,31 +26,31 @@ const REQUEST_BYTES: usize = 128 * 1024;
 const STEP_BYTES: usize = 128;
 
 #[derive(Debug, Default)]
-pub(super) struct Outcome {
-    pub(super) raised: u64,
-    pub(super) failed: u64,
+pub(crate) struct Outcome {
+    pub(crate) raised: u64,
+    pub(crate) failed: u64,
 }
 
-pub(super) struct Counters<'a> {
-    pub(super) context: Context<'a>,
+pub(crate) struct Counters<'a> {
+    pub(crate) context: Context<'a>,
     /// The path of the subtree in the ensemble.
-    pub(super) target: &'a str,
+    pub(crate) target: &'a str,
     /// The largest amount by which one counter is raised.
-    pub(super) steps_max: u32,
-    pub(super) is_dry_run: bool,
+    pub(crate) steps_max: u32,
+    pub(crate) is_dry_run: bool,
 }
 
 impl Counters<'_> {
-    /// Raises the counter of every znode that had a sequential child.
-    pub(super) async fn raise(&self, mut walk: Walk<'_>) -> Result<Outcome> {
+    /// Raises the counters of the source's subtree `root`. Each has a path in the source, and the
+    /// number of the next sequential child.
+    pub(crate) async fn raise(
+        &self,
+        root: &str,
+        counters: impl IntoIterator<Item = (String, i64)>,
+    ) -> Result<Outcome> {
         let mut outcome = Outcome::default();
-        while let Some((node, _)) = walk.advance() {
-            let counter = node.persisted().cversion;
-            if !node.children().any(|name| is_sequential(&name, counter)) {
-                continue;
-            }
-            let source_path = node.path();
-            let path = match path::below(walk.root(), &source_path) {
+        for (source_path, counter) in counters {
+            let path = match path::below(root, &source_path) {
                 None | Some("") => self.target.to_owned(),
                 Some(rest) => path::join(self.target, rest),
             };
@@ -56,9 +59,14 @@ impl Counters<'_> {
                 Err(Error::Zookeeper(ErrorCode::NoNode)) if self.is_dry_run => 0,
                 // Another client or the server has deleted it, so it has no counter.
                 Err(Error::Zookeeper(ErrorCode::NoNode)) => continue,
+                Err(error @ Error::Zookeeper(ErrorCode::NoAuth)) => {
+                    outcome.failed += 1;
+                    self.context.console.warn(request_error::describe(&error, ACTION, &path));
+                    continue;
+                }
                 Err(error) => return Err(error).explain("read", &path),
             };
-            let Ok(steps @ 1..) = u32::try_from(i64::from(counter) - current) else { continue };
+            let Ok(steps @ 1..) = u32::try_from(counter - current) else { continue };
             match self.raise_one(&path, steps).await? {
                 None => outcome.raised += 1,
                 Some(problem) => {
@@ -74,7 +82,6 @@ impl Counters<'_> {
 
     /// Returns the reason if the counter stays too low.
     async fn raise_one(&self, path: &str, steps: u32) -> Result<Option<String>> {
-        const ACTION: &str = "raise the sequence counter of";
         let Context { session, console, .. } = self.context;
         if steps > self.steps_max {
             return Ok(Some(format!(
@@ -98,11 +105,11 @@ impl Counters<'_> {
     }
 }
 
-/// Whether a name ends with a number that the parent's counter has given out.
-fn is_sequential(name: &str, counter: i32) -> bool {
+/// Returns the number at the end of a name or a path, if a sequence counter can have given it out.
+pub(crate) fn number(name: &str) -> Option<i64> {
     let digits = name.len().checked_sub(10).and_then(|start| name.get(start..));
     let digits = digits.filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    digits.and_then(|digits| digits.parse::<i32>().ok()).is_some_and(|number| number < counter)
+    digits?.parse::<i32>().ok().map(i64::from)
 }
 
 /// Returns the number of children that were ever created. The `cversion` of a Stat also counts the
@@ -116,10 +123,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequential_name_ends_with_ten_digits_below_the_counter() {
-        assert!(is_sequential("item-0000000007", 8) && is_sequential("0000000000", 1));
-        for name in ["item-0000000008", "1798362900123", "7", "+000000007", "é000000007"] {
-            assert!(!is_sequential(name, 8), "{name}");
+    fn sequential_name_ends_with_ten_digits_that_fit_a_counter() {
+        assert_eq!([number("item-0000000007"), number("0000000000")], [Some(7), Some(0)]);
+        for name in ["2147483648", "1798362900123", "7", "+000000007", "é000000007"] {
+            assert_eq!(number(name), None, "{name}");
         }
     }
 }

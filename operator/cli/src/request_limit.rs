@@ -1,0 +1,84 @@
+//! Compares the size of a write with the server's `jute.maxbuffer`. A server closes the connection
+//! after a larger request, which looks the same as a crash.
+
+use std::time::Duration;
+
+use api::limits::{LIMITS_PATH, REQUEST_BYTES_HEADER};
+use client::{Answer, Client, Error, OwnedAcl, Reply, Tls};
+use planner::stored::from_backup_json::REQUEST_BYTES_DEFAULT;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+
+/// The lowest `jute.maxbuffer` of zab-server.
+const LIMIT_MIN: u64 = 1024;
+
+/// More than the headers of the server's response.
+const RESPONSE_BYTES_MAX: u64 = 4096;
+
+/// Returns the size of a create, or with an empty `acl` that of a set. `path` is absolute.
+pub(crate) fn request_bytes(path: &str, data: Option<&[u8]>, acl: &[OwnedAcl]) -> u64 {
+    // The header, two lengths, and the version or the flags.
+    let fixed = 20;
+    let entries: usize = acl.iter().map(|entry| 12 + entry.scheme.len() + entry.id.len()).sum();
+    let list = if acl.is_empty() { 0 } else { 4 + entries };
+    (fixed + path.len() + data.map_or(0, <[u8]>::len) + list) as u64
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct RequestLimit {
+    pub(crate) client: Client,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) timeout: Duration,
+}
+
+impl RequestLimit {
+    /// Starts a write of `bytes` and waits for it, unless the server is known to refuse it.
+    pub(crate) async fn write(
+        &self,
+        bytes: u64,
+        start: impl FnOnce() -> Answer,
+    ) -> client::Result<Reply> {
+        if let Err(error @ Error::TooLarge { limit: Some(_), .. }) = self.check(bytes).await {
+            return Err(error);
+        }
+        match start().await {
+            Err(Error::ConnectionLoss) => Err(self.explain_loss(bytes).await),
+            result => result,
+        }
+    }
+
+    /// Checks a write before it is sent. Only one above the default limit is worth the question,
+    /// which takes a connection and makes Apache ZooKeeper log a warning.
+    pub(crate) async fn check(&self, bytes: u64) -> client::Result<()> {
+        if bytes > REQUEST_BYTES_DEFAULT { self.compare(bytes).await } else { Ok(()) }
+    }
+
+    /// Returns the error for a write whose connection was lost.
+    pub(crate) async fn explain_loss(&self, bytes: u64) -> Error {
+        let compared = if bytes > LIMIT_MIN { self.compare(bytes).await } else { Ok(()) };
+        compared.err().unwrap_or(Error::ConnectionLoss)
+    }
+
+    async fn compare(&self, bytes: u64) -> client::Result<()> {
+        let limit = tokio::time::timeout(self.timeout, self.ask()).await.ok().flatten();
+        if bytes > limit.unwrap_or(REQUEST_BYTES_DEFAULT) {
+            return Err(Error::TooLarge { bytes, limit });
+        }
+        Ok(())
+    }
+
+    /// Returns the limit of the session's server. Apache ZooKeeper does not tell it.
+    async fn ask(&self) -> Option<u64> {
+        let server = self.client.server();
+        let mut socket = client::open_socket(&server, self.tls.as_ref()).await.ok()?;
+        let request = format!("GET {LIMITS_PATH} HTTP/1.1\r\nhost: {server}\r\n\r\n");
+        socket.write_all(request.as_bytes()).await.ok()?;
+        socket.flush().await.ok()?;
+        let mut lines = BufReader::new(socket.take(RESPONSE_BYTES_MAX)).lines();
+        loop {
+            let line = lines.next_line().await.ok()??;
+            if let Some((REQUEST_BYTES_HEADER, value)) = line.split_once(": ") {
+                return value.parse().ok();
+            }
+        }
+    }
+}
