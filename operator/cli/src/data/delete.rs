@@ -106,9 +106,15 @@ pub(crate) async fn delete_in_passes(
         Style::Shell if !console.is_json() => Ok(()),
         _ => console.show(&value, || format!("Deleted {}", path::znodes(deleted))),
     };
+    // The failures do not include the znodes that the walk could not see, so the server counts.
+    let mut below = None;
+    if skipped.failed() > 0 && includes_root {
+        below = session.descendants(root).await.ok();
+    }
     let describe = |failed: &str, first: &str| {
         let deleted = path::znodes(deleted);
-        format!("deleted {deleted}, but could not delete {failed}. The first failure: {first}")
+        let kept = below.map_or(format!("at least {failed}"), |below| path::znodes(below + 1));
+        format!("deleted {deleted}, but could not delete {kept}. The first failure: {first}")
     };
     skipped.finish_with(describe).and(shown)
 }

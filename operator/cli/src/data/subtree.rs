@@ -6,6 +6,7 @@ use client::{Answer, Error, ErrorCode};
 use super::context::Context;
 use super::walk::{Skipped, WINDOW, Walk};
 use crate::console::Progress;
+use crate::escape;
 use crate::exit::Cause;
 
 /// A write for each znode at and below `root`, except for `/zookeeper`.
@@ -20,6 +21,13 @@ pub(crate) struct SubtreeWrite<'a> {
     pub(crate) action: &'a str,
 }
 
+/// A znode that gets the write.
+struct Target {
+    path: String,
+    /// Whether its ACL kept the walk from listing its children.
+    is_unreadable: bool,
+}
+
 impl SubtreeWrite<'_> {
     /// Writes children before their parents, so that a znode has been read before its ACL changes
     /// and is empty before it is deleted. Returns the number of successful writes.
@@ -32,7 +40,7 @@ impl SubtreeWrite<'_> {
         let bar = context.console.progress(self.label, Progress::Items(self.total));
         let mut walk = Walk::new(context.session, self.root).without_system_znodes();
         // The ancestors of the current znode. `None` stands for one that gets no write.
-        let mut open: Vec<Option<String>> = Vec::new();
+        let mut open: Vec<Option<Target>> = Vec::new();
         let (mut written, mut is_finished) = (0, false);
         while !is_finished {
             let entries = walk.next().await?;
@@ -40,6 +48,7 @@ impl SubtreeWrite<'_> {
             let mut ready = Vec::new();
             for entry in entries.into_iter().flatten() {
                 ready.extend(open.drain(entry.depth.min(open.len())..).rev().flatten());
+                let is_unreadable = entry.stat.is_err();
                 // Deleting a leaf needs no permission on the leaf itself.
                 let is_written = match entry.stat {
                     Err(error @ Error::Zookeeper(ErrorCode::NoAuth)) if self.action == "delete" => {
@@ -49,18 +58,27 @@ impl SubtreeWrite<'_> {
                     stat => skipped.tolerate(stat, "read", &entry.path)?.is_some(),
                 };
                 let is_included = entry.depth > 0 || self.includes_root;
-                open.push((is_written && is_included).then_some(entry.path));
+                let target = Target { path: entry.path, is_unreadable };
+                open.push((is_written && is_included).then_some(target));
             }
             if is_finished {
                 ready.extend(open.drain(..).rev().flatten());
             }
-            for paths in ready.chunks(WINDOW) {
-                let answers: Vec<Answer> = paths.iter().map(|path| write(path)).collect();
-                for (path, answer) in paths.iter().zip(answers) {
-                    let reply = skipped.tolerate(answer.await, self.action, path)?;
-                    written += u64::from(reply.is_some());
+            for targets in ready.chunks(WINDOW) {
+                let answers: Vec<Answer> = targets.iter().map(|it| write(&it.path)).collect();
+                for (Target { path, is_unreadable }, answer) in targets.iter().zip(answers) {
+                    match answer.await {
+                        Err(Error::Zookeeper(ErrorCode::NotEmpty)) if *is_unreadable => {
+                            let reason = "its ACL does not allow listing its children (NoAuth)";
+                            skipped.add(&escape::line(&format!("cannot delete {path}: {reason}")));
+                        }
+                        reply => {
+                            let reply = skipped.tolerate(reply, self.action, path)?;
+                            written += u64::from(reply.is_some());
+                        }
+                    }
                 }
-                bar.inc(paths.len() as u64);
+                bar.inc(targets.len() as u64);
             }
         }
         Ok(written)

@@ -260,3 +260,19 @@ fn partly_denied_delete_says_what_is_gone() {
                     cannot delete /a/kept/child";
     assert!(outcome.failure(7).contains(expected));
 }
+
+#[test]
+fn delete_counts_what_it_cannot_list_and_names_the_acl() {
+    let server = Server::start("");
+    let script = "create /a\ncreate /a/leaf x world:anyone:c\ncreate /a/private x world:anyone:cd\n\
+                  create /a/private/one\ncreate /a/private/two";
+    server.shell(script).success();
+    let cause = "The first failure: cannot delete /a/private: its ACL does not allow listing";
+    for (root, counts) in [
+        ("/a", "deleted 1 znode, but could not delete 4 znodes"),
+        ("/", "deleted 0 znodes, but could not delete at least 2 znodes"),
+    ] {
+        let error = server.run(&["delete", "-ry", root]).failure(7);
+        assert!(error.contains(&format!("{counts}. {cause}")), "{error}");
+    }
+}
