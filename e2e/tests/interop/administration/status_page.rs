@@ -45,6 +45,9 @@ fn page_follows_the_ensemble_without_a_reload() {
     wait_for_member(&mut browser, leader, "Leader Connected").unwrap();
     wait_for_member(&mut browser, watched, "Follower In sync 0").unwrap();
     browser.wait_for_text("#since", "Since ").unwrap();
+    // A frozen voter keeps its connections, so a follower cannot tell it from one that works.
+    wait_for_member(&mut browser, others[1], "Follower Unknown, connection open").unwrap();
+    browser.wait_for_text("#condition", "Only the leader knows whether the other").unwrap();
     browser.evaluate("window.notReloaded = true").unwrap();
 
     ensemble.kill(leader).unwrap();

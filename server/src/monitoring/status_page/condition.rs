@@ -83,7 +83,8 @@ fn serving(status: &ServerStatus) -> (Level, &'static str, String) {
         (role, Some(leader)) => {
             let verb = if role == Role::Observer { "observes" } else { "follows" };
             let missing = missing_connections(status);
-            (missing.is_empty(), format!("This server {verb} server {leader}.{missing}"))
+            let limit = "Only the leader knows whether the other voters work.";
+            (missing.is_empty(), format!("This server {verb} server {leader}.{missing} {limit}"))
         }
         (_, None) => (true, "This server is standalone, so its data has no replica.".to_owned()),
     };

@@ -88,10 +88,10 @@ fn state(status: &ServerStatus, id: ServerId) -> (Level, &'static str) {
     }
     let is_followed = status.serving == Serving::Yes && status.leader == Some(id);
     match &status.replication.unconnected {
-        Some(unconnected) if is_followed || !unconnected.contains(&id) => {
-            (Level::Good, "Connected")
-        }
-        Some(_) => (Level::Bad, "Not connected"),
+        Some(_) if is_followed => (Level::Good, "Connected"),
+        Some(unconnected) if unconnected.contains(&id) => (Level::Bad, "Not connected"),
+        // An election connection is idle, and the kernel keeps that of a frozen process open.
+        Some(_) => (Level::Unknown, "Unknown, connection open"),
         None => (Level::Unknown, "Unknown"),
     }
 }
@@ -140,7 +140,7 @@ mod tests {
         status.replication.unconnected = Some(vec![ServerId(1), ServerId(4)]);
         let expected = [
             "1 Leader Connected None",
-            "2 Follower Connected None",
+            "2 Follower Unknown, connection open None",
             "3 Follower In sync Some(1)",
             "4 Follower Not connected None",
         ];
