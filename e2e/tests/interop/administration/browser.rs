@@ -128,7 +128,10 @@ impl Browser {
 
     /// Presses a key, such as `ArrowDown`.
     pub(crate) fn press(&mut self, key: &str) -> Result<()> {
-        self.call("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": key })).map(drop)
+        // The browser itself acts on Escape only if the event has its code.
+        let code = if key == "Escape" { 27 } else { 0 };
+        let event = json!({ "type": "keyDown", "key": key, "windowsVirtualKeyCode": code });
+        self.call("Input.dispatchKeyEvent", event).map(drop)
     }
 
     pub(crate) fn save_downloads_in(&mut self, directory: &Path) -> Result<()> {

@@ -5,6 +5,7 @@ mod page;
 
 mod applications;
 
+mod changes;
 mod older_servers;
 mod reading;
 mod real_trees;

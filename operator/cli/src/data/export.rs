@@ -28,6 +28,12 @@ pub(crate) struct Export {
     output: Option<PathBuf>,
 }
 
+/// The numbers of znodes that an export has written, and left out as ephemeral.
+pub(crate) struct Exported {
+    pub(crate) znodes: u64,
+    pub(crate) ephemerals: u64,
+}
+
 impl Export {
     pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
         let console = context.console;
@@ -41,7 +47,7 @@ impl Export {
         let write = |text: &str| file.write_all(text.as_bytes()).with_context(failed);
         let exported = self.export(context, &mut skipped, write).await;
         let exported =
-            exported.and_then(|count| file.sync_all().with_context(failed).map(|()| count));
+            exported.and_then(|it| file.sync_all().with_context(failed).map(|()| it.znodes));
         // An unfinished file would block the next attempt.
         let count = exported.inspect_err(|_| _ = std::fs::remove_file(output))?;
         let value = json!({"path": self.path, "znodes": count, "file": output.to_string_lossy()});
@@ -54,13 +60,13 @@ impl Export {
         Self { path: path.to_owned(), output: None }
     }
 
-    /// Passes the file's text to `write`, and returns the number of its znodes.
+    /// Passes the file's text to `write`.
     pub(crate) async fn export(
         &self,
         context: Context<'_>,
         skipped: &mut Skipped<'_>,
         mut write: impl FnMut(&str) -> Result<()>,
-    ) -> Result<u64> {
+    ) -> Result<Exported> {
         let Context { session, console, .. } = context;
         let bar = console.progress("Exporting", walk::progress(session, &self.path).await?);
         let mut walk = Walk::new(session, &self.path).without_system_znodes();
@@ -103,7 +109,7 @@ impl Export {
         if ephemerals > 0 {
             console.note(format_args!("Left out as ephemeral: {}", path::znodes(ephemerals)));
         }
-        Ok(znodes)
+        Ok(Exported { znodes, ephemerals })
     }
 }
 

@@ -10,6 +10,16 @@ use tree::acl::{AclList, DigestAlgorithm};
 use crate::data::acl_text;
 use crate::endpoint::{Endpoint, Login};
 
+/// The values of `DigestAuthenticationProvider.digestAlg`, with the default first.
+const ALGORITHMS: [&str; 7] =
+    ["SHA1", "SHA-256", "SHA-384", "SHA-512", "SHA3-256", "SHA3-384", "SHA3-512"];
+
+/// Returns the id for `user:password` with each of [`ALGORITHMS`].
+fn digest_ids(credentials: &str) -> Vec<String> {
+    let algorithms = ALGORITHMS.into_iter().filter_map(DigestAlgorithm::named);
+    algorithms.map(|algorithm| algorithm.id(credentials)).collect()
+}
+
 /// Parses one entry per line.
 pub(super) fn parse(text: &str) -> Result<Vec<OwnedAcl>> {
     let lines = Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty()));
@@ -24,33 +34,36 @@ pub(super) fn parse(text: &str) -> Result<Vec<OwnedAcl>> {
 /// Returns the identities of the command's logins. A server does not tell a client its hash, or
 /// which algorithm it uses.
 pub(super) fn logins(endpoint: &Endpoint) -> Vec<OwnedId> {
-    use DigestAlgorithm::{Sha1, Sha3_256, Sha3_384, Sha3_512, Sha256, Sha384, Sha512};
     let mut logins = Vec::new();
     if let Some(Login { user, .. }) = &endpoint.sasl {
         logins.push(OwnedId { scheme: "sasl".to_owned(), id: user.clone() });
     }
     if let Some(Login { user, password }) = &endpoint.digest {
         let credentials = format!("{user}:{}", password.expose_secret());
-        for algorithm in [Sha1, Sha256, Sha384, Sha512, Sha3_256, Sha3_384, Sha3_512] {
-            logins.push(OwnedId { scheme: "digest".to_owned(), id: algorithm.id(&credentials) });
+        for id in digest_ids(&credentials) {
+            logins.push(OwnedId { scheme: "digest".to_owned(), id });
         }
     }
     logins
 }
 
-/// Returns the users with a password in place of a hash, the text with those hashed, and the
+/// Returns the `digest` entries, each with its ids in case that it has a password, and the
 /// permissions that `identities` would lack to see and to undo the change.
 pub(super) fn review(acl: &[OwnedAcl], identities: &[OwnedId]) -> Value {
     let list = AclList::from_wire(&Vec::from_iter(acl.iter().map(as_checked)));
     let needed = [("read", permission::READ), ("admin", permission::ADMIN)];
     let lacking = needed.into_iter().filter(|(_, bit)| list.check(*bit, identities).is_err());
-    let mut hashed = acl.to_vec();
-    for entry in hashed.iter_mut().filter(|entry| acl_text::unhashed_user(entry).is_some()) {
-        entry.id = tree::acl::digest_id(&entry.id);
-    }
+    let digests = acl.iter().filter(|entry| entry.scheme == "digest").filter_map(|entry| {
+        Some(json!({
+            "id": entry.id,
+            "user": entry.id.split_once(':')?.0,
+            "mayBeHash": acl_text::unhashed_user(entry).is_none(),
+            "hashedIds": digest_ids(&entry.id),
+        }))
+    });
     json!({
-        "unhashed": Vec::from_iter(acl.iter().filter_map(acl_text::unhashed_user)),
-        "hashed": Vec::from_iter(hashed.iter().map(acl_text::format)).join("\n"),
+        "digests": Vec::from_iter(digests),
+        "algorithms": ALGORITHMS,
         "lacking": Vec::from_iter(lacking.map(|(name, _)| name)),
     })
 }

@@ -16,14 +16,14 @@ use super::{acl_review, encodings};
 use crate::console::{Confirmation, Console};
 use crate::data::acl_text::JsonEntry;
 use crate::data::context::{Context, Style};
-use crate::data::export::Export;
+use crate::data::export::{Export, Exported};
 use crate::data::usage::{Size, Usage};
 use crate::data::value::{self, Encoding};
 use crate::data::walk::{self, Skipped};
 use crate::data::{delete, path, stat_text};
 use crate::exit::Code;
 use crate::request_error::Explain as _;
-use crate::session::Session;
+use crate::session::{ANY_VERSION, Session};
 
 /// The children that the page lists by size.
 const LARGEST_COUNT: usize = 10;
@@ -96,6 +96,8 @@ pub(super) enum Write {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Seen {
     c_zxid: String,
+    ctime: String,
+    mtime: String,
     data_version: i32,
     acl_version: i32,
 }
@@ -123,14 +125,14 @@ impl Backend {
         let mut skipped = Skipped::new(console);
         Ok(match call {
             Read::About => self.about.clone(),
-            Read::Rows { paths } => {
-                json!({"rows": self.live.rows(&paths).await?, "isZab": self.live.is_zab()?})
-            }
+            Read::Rows { paths } => self.live.rows(&paths).await?,
             Read::Children => {
                 let absolute = session.absolute(path);
                 let listed = session.client.get_children2(&absolute, self.live.watch()).await;
                 let (names, stat) = listed.explain("list", path)?;
-                json!(Children::sort(names, &stat))
+                let mut children = Children::sort(names, &stat);
+                children.read_first(session, path).await?;
+                json!(children)
             }
             Read::Data => read_data(session, path).await?,
             Read::Encode { text, encoding } => {
@@ -153,8 +155,9 @@ impl Backend {
                 rows.reverse();
                 rows.sort_by_key(|(_, size)| Reverse(size.memory()));
                 rows.truncate(1 + LARGEST_COUNT);
-                let rows = rows.iter().map(|(path, Size { znodes, bytes })| {
-                    json!({"path": path, "znodes": znodes, "bytes": bytes})
+                let rows = rows.iter().map(|(path, size)| {
+                    let Size { znodes, bytes } = size;
+                    json!({"path": path, "znodes": znodes, "bytes": bytes, "memory": size.memory()})
                 });
                 json!({"sizes": Vec::from_iter(rows), "skipped": skipped.failed()})
             }
@@ -179,8 +182,9 @@ impl Backend {
                     Ok(())
                 };
                 let context = Context { session, console, style: Style::Zab };
-                let znodes = Export::of(path).export(context, &mut skipped, send).await?;
-                json!({"znodes": znodes, "skipped": skipped.failed()})
+                let Exported { znodes, ephemerals } =
+                    Export::of(path).export(context, &mut skipped, send).await?;
+                json!({"znodes": znodes, "ephemerals": ephemerals, "skipped": skipped.failed()})
             }
         })
     }
@@ -202,7 +206,7 @@ impl Backend {
             Write::SetData { data, is_gzip, seen } => {
                 let data = Encoding::Base64.decode(data)?;
                 let data = if is_gzip { value::gzip(&data)? } else { data };
-                seen.check(session, &path, false).await?;
+                seen.check_data(session, &path).await?;
                 session
                     .set_data(&path, Some(&data), seen.data_version)
                     .await
@@ -212,7 +216,7 @@ impl Backend {
                 let acl = acl_review::parse(&acl)?;
                 // Changing an ACL needs no permission to read the znode.
                 let (_, stat) = session.acl(&path).await.explain("read the ACL of", &path)?;
-                seen.compare(&path, &stat, false)?;
+                seen.check_same_znode(&path, &stat)?;
                 let changed = session.set_acl(&path, &acl, seen.acl_version).await;
                 changed.explain("set the ACL of", &path)?;
             }
@@ -220,10 +224,12 @@ impl Backend {
                 return Err(Code::Usage.error("the page does not delete the root"));
             }
             Write::Delete { is_recursive: true, count, includes_new, seen } => {
-                seen.check(session, &path, !includes_new).await?;
-                if !includes_new && Some(walk::count(session, &path).await?) > count {
-                    let problem = format!("{path} has more znodes than were shown");
-                    return Err(Code::Conflict.error(problem));
+                if !includes_new {
+                    seen.check_data(session, &path).await?;
+                    if Some(walk::count(session, &path).await?) > count {
+                        let problem = format!("{path} has more znodes than were shown");
+                        return Err(Code::Conflict.error(problem));
+                    }
                 }
                 let context = Context { session, console: &self.console, style: Style::Shell };
                 let passes = if includes_new { DELETE_PASSES_MAX } else { 1 };
@@ -231,8 +237,11 @@ impl Backend {
                 let deleted = delete::delete_in_passes(context, &path, confirmed, passes).await;
                 deleted.inspect_err(|_| self.live.invalidate(&path))?;
             }
+            Write::Delete { is_recursive: false, includes_new: true, .. } => {
+                session.delete(&path, ANY_VERSION).await.explain("delete", &path)?;
+            }
             Write::Delete { is_recursive: false, seen, .. } => {
-                seen.check(session, &path, false).await?;
+                seen.check_data(session, &path).await?;
                 session.delete(&path, seen.data_version).await.explain("delete", &path)?;
             }
         }
@@ -241,22 +250,30 @@ impl Backend {
     }
 }
 
+/// Zxids and versions repeat after a server has lost its data, so the checks also compare times.
 impl Seen {
-    /// Fails if the znode was deleted and created again, which the server's check of a version
-    /// misses. `has_no_condition` also checks the version, for a write that cannot.
-    async fn check(&self, session: &Session, path: &str, has_no_condition: bool) -> Result<()> {
+    /// Fails unless the znode has the data that the user saw.
+    async fn check_data(&self, session: &Session, path: &str) -> Result<()> {
         let stat = session.stat(path).await.explain("read", path)?;
-        self.compare(path, &stat, has_no_condition)
+        if stat.version != self.data_version || stat_text::json(&stat)["mtime"] != self.mtime {
+            return Err(changed(path));
+        }
+        self.check_same_znode(path, &stat)
     }
 
-    fn compare(&self, path: &str, stat: &client::Stat, has_no_condition: bool) -> Result<()> {
-        if stat_text::json(stat)["cZxid"] != self.c_zxid.as_str()
-            || has_no_condition && stat.version != self.data_version
-        {
-            return Err(Code::Conflict.error(format!("{path} has changed since it was shown")));
+    /// Fails if the znode was deleted and created again, which the server's check of a version
+    /// misses.
+    fn check_same_znode(&self, path: &str, stat: &client::Stat) -> Result<()> {
+        let stat = stat_text::json(stat);
+        if stat["cZxid"] != self.c_zxid || stat["ctime"] != self.ctime {
+            return Err(changed(path));
         }
         Ok(())
     }
+}
+
+fn changed(path: &str) -> anyhow::Error {
+    Code::Conflict.error(format!("{path} has changed since it was shown"))
 }
 
 /// Returns the stored bytes, and also the contents of gzip data.

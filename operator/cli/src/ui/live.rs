@@ -38,21 +38,26 @@ struct Shown {
     /// `None` after a change.
     read_at: Option<Instant>,
     asked_at: Instant,
+    /// Another number tells the page that the znode has lost its watches in the meantime.
+    watch_id: u64,
 }
 
 pub(super) struct Live {
     session: RefCell<Session>,
     /// Whether the session's server is zab-server. `None` while there is no connection.
     is_zab: Cell<Option<bool>>,
+    session_id: Cell<i64>,
     /// Why the last attempt to open a session failed.
     problem: RefCell<Option<String>>,
     shown: RefCell<BTreeMap<String, Shown>>,
+    /// How often the unused watches have been removed.
+    removals: Cell<u64>,
 }
 
 impl Live {
     pub(super) fn new(session: Session) -> Self {
-        let (is_zab, problem, shown) = Default::default();
-        Self { session: RefCell::new(session), is_zab, problem, shown }
+        let (is_zab, session_id, problem, shown, removals) = Default::default();
+        Self { session: RefCell::new(session), is_zab, session_id, problem, shown, removals }
     }
 
     pub(super) fn session(&self) -> Session {
@@ -60,7 +65,7 @@ impl Live {
     }
 
     /// Whether the server is zab-server. Fails while there is no connection.
-    pub(super) fn is_zab(&self) -> Result<bool> {
+    fn is_zab(&self) -> Result<bool> {
         let problem = || self.problem.borrow().clone().unwrap_or("no server is connected".into());
         self.is_zab.get().ok_or_else(|| Code::Unavailable.error(problem()))
     }
@@ -73,9 +78,11 @@ impl Live {
     }
 
     /// Returns the Stat and the size of the subtree for each path, or why there is none.
-    pub(super) async fn rows(&self, paths: &[String]) -> Result<Vec<Value>> {
+    pub(super) async fn rows(&self, paths: &[String]) -> Result<Value> {
         let is_zab = self.is_zab()?;
-        try_join_all(paths.iter().map(|path| self.row(path, is_zab))).await
+        let session = format!("{:#x}", self.session_id.get());
+        let rows = try_join_all(paths.iter().map(|path| self.row(path, is_zab))).await?;
+        Ok(json!({"rows": rows, "isZab": is_zab, "session": session}))
     }
 
     async fn row(&self, path: &str, is_zab: bool) -> Result<Value> {
@@ -86,7 +93,8 @@ impl Live {
         let (session, now) = (self.session(), Instant::now());
         {
             let mut shown = self.shown.borrow_mut();
-            let new = Shown { row: Value::Null, read_at: None, asked_at: now };
+            let watch_id = self.removals.get();
+            let new = Shown { row: Value::Null, read_at: None, asked_at: now, watch_id };
             let shown = shown.entry(path.to_owned()).or_insert(new);
             shown.asked_at = now;
             if !shown.row.is_null() && shown.read_at.is_some_and(|at| now - at < REFRESH) {
@@ -95,7 +103,7 @@ impl Live {
             // Setting the time before the read lets an event during the read clear it again.
             (shown.row, shown.read_at) = (Value::Null, Some(now));
         }
-        let row = match session.client.exists(&session.absolute(path), self.watch()).await {
+        let mut row = match session.client.exists(&session.absolute(path), self.watch()).await {
             Ok(None) => json!({"problem": "missing"}),
             Err(Error::Zookeeper(ErrorCode::NoAuth)) => json!({"problem": "denied"}),
             result => {
@@ -110,6 +118,7 @@ impl Live {
             }
         };
         if let Some(shown) = self.shown.borrow_mut().get_mut(path) {
+            row["watchId"] = shown.watch_id.into();
             shown.row = row.clone();
         }
         Ok(row)
@@ -139,12 +148,13 @@ impl Live {
                 biased;
                 Some(event) = events.recv() => match event {
                     Event::Watch { path, .. } => self.invalidate(self.session().relative(&path)),
-                    Event::Connected { server, .. } => {
+                    Event::Connected { server, session_id } => {
                         let answer = timeout(REFRESH, read_version(&server, endpoint)).await;
                         let version = answer.ok().and_then(Result::ok).unwrap_or_default();
                         self.session.borrow_mut().unimplemented = unimplemented(&version);
                         self.shown.borrow_mut().values_mut().for_each(|it| it.read_at = None);
                         self.problem.take();
+                        self.session_id.set(session_id);
                         self.is_zab.set(Some(version.contains("zab")));
                     }
                     Event::Disconnected | Event::Expired => self.is_zab.set(None),
@@ -164,6 +174,7 @@ impl Live {
         if self.watch() == Watch::No {
             return;
         }
+        self.removals.update(|count| count + 1);
         let paths = Vec::from_iter(unused.iter().map(|(path, _)| session.absolute(path)));
         // A watch that has fired is gone already, which is an error that does not matter.
         join_all(paths.iter().map(|it| session.client.remove_watches(it, WatcherType::Any))).await;

@@ -1,12 +1,20 @@
 //! The order in which the page shows children. The commands keep the order of the bytes.
 
-use client::Stat;
+use anyhow::Result;
+use client::{Error, ErrorCode, Stat};
+use futures::future::join_all;
 use serde::Serialize;
+use serde_json::{Value, json};
 
-use crate::data::path;
+use crate::data::{path, stat_text};
+use crate::request_error::Explain as _;
+use crate::session::Session;
 
 /// The digits that a server appends to the name of a sequential znode.
 const SEQUENCE_DIGITS: usize = 10;
+
+/// The children whose owners fit on the page.
+const FIRST_COUNT: usize = 10;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -14,6 +22,8 @@ pub(super) struct Children {
     names: Vec<String>,
     /// The index of the first sequential child. Those come last, in the order of their numbers.
     queue_start: usize,
+    /// The index and the Stat of the first sequential children, and of the first other ones.
+    first: Vec<Value>,
 }
 
 impl Children {
@@ -23,7 +33,24 @@ impl Children {
         let number = |name: &str| sequence_number(name).filter(|number| *number < created);
         names.sort_by_cached_key(|name| (number(name), natural_key(name), name.clone()));
         let queue_start = names.partition_point(|name| number(name).is_none());
-        Self { names, queue_start }
+        Self { names, queue_start, first: Vec::new() }
+    }
+
+    /// Reads the first children. Those of a busy lock would be gone before the page could ask.
+    pub(super) async fn read_first(&mut self, session: &Session, parent: &str) -> Result<()> {
+        let queue = (self.queue_start..self.names.len()).take(FIRST_COUNT);
+        let indexes = (0..self.queue_start).take(FIRST_COUNT).chain(queue);
+        let paths = Vec::from_iter(indexes.clone().map(|it| path::join(parent, &self.names[it])));
+        let stats = join_all(paths.iter().map(|path| session.stat(path))).await;
+        for (index, stat) in indexes.zip(stats) {
+            let stat = match stat {
+                Err(Error::Zookeeper(ErrorCode::NoNode)) => continue,
+                Err(Error::Zookeeper(ErrorCode::NoAuth)) => Value::Null,
+                stat => stat_text::json(&stat.explain("list", parent)?),
+            };
+            self.first.push(json!({"index": index, "stat": stat}));
+        }
+        Ok(())
     }
 }
 

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use client::{Acl, Client, CreateMode, Watch};
 use e2e::local::clients::Clients;
 use e2e::local::process::{Process, command};
+use e2e::local::server::Kind;
 use e2e::scratch::Scratch;
 
 use crate::administration::browser::Browser;
@@ -32,6 +33,20 @@ pub(super) struct Page {
     pub(super) scratch: Scratch,
 }
 
+/// Returns the kind of the servers: Apache ZooKeeper with `UI_SERVER=apache`.
+pub(super) fn kind() -> Kind {
+    if std::env::var_os("UI_SERVER").is_some_and(|it| it == "apache") {
+        Kind::Java
+    } else {
+        Kind::Zab
+    }
+}
+
+/// Whether the page can count subtrees by itself, and find the client of a session.
+pub(super) fn is_zab() -> bool {
+    kind() == Kind::Zab
+}
+
 pub(super) fn zab(server: &str) -> Command {
     let mut zab = command(e2e::zab_binary());
     zab.args(["--server", server]).env("ZABCLI_PASSWORD", "bench");
@@ -53,7 +68,12 @@ pub(super) fn row(path: &str) -> String {
 
 impl Page {
     pub(super) fn open(server: &str, options: &[&str]) -> Result<Self> {
-        let (scratch, mut ui) = (Scratch::new("ui")?, zab(server));
+        Self::open_with(zab(server), server, options)
+    }
+
+    /// `ui` is the command with the options that lead it to `server`.
+    pub(super) fn open_with(mut ui: Command, server: &str, options: &[&str]) -> Result<Self> {
+        let scratch = Scratch::new("ui")?;
         ui.args(["ui", "--no-open"]).args(options);
         let process = Process::start(ui, &scratch.path().join("ui.log"))?;
         let mut browser = Browser::start()?;
@@ -132,6 +152,16 @@ impl Page {
     pub(super) fn get(&self, path: &str) -> Result<(Vec<u8>, i32)> {
         let (data, stat) = self.clients.wait(self.client.get_data(path, Watch::No))?;
         Ok((data.unwrap_or_default().to_vec(), stat.version))
+    }
+
+    pub(super) fn exists(&self, path: &str) -> Result<bool> {
+        Ok(self.clients.wait(self.client.exists(path, Watch::No))?.is_some())
+    }
+
+    /// Fails unless a JavaScript expression is true.
+    pub(super) fn ensure(&mut self, expression: &str) -> Result<()> {
+        ensure!(self.browser.evaluate(expression)? == true, "not true: {expression}");
+        Ok(())
     }
 
     pub(super) fn wait_until_gone(&mut self, selector: &str) -> Result<()> {

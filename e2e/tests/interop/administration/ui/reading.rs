@@ -3,21 +3,21 @@
 use anyhow::{Result, ensure};
 use client::{Acl, CreateMode};
 use e2e::local::ensemble::Ensemble;
-use e2e::local::server::Kind::{Java, Zab};
+use e2e::local::server::Kind::Java;
 use e2e::local::server::Server;
 use e2e::wait::poll_for;
 use jute::multi::MultiOp;
 use jute::request::{CreateRequest, GivenAcl};
 use testkit::wait::InTime as _;
 
-use super::page::{LOGIN, Page, SUPERUSER, WINDOW, gzip, row, zab};
+use super::page::{LOGIN, Page, SUPERUSER, WINDOW, gzip, is_zab, kind, row, zab};
 use crate::administration::browser::TIMEOUT;
 
 const CONFIG: &str = r#"{"workers":16,"regions":["eu-west","us-east"],"ledger":9007199254740993,"retry":{"limit":5,"jitter":true}}"#;
 
 #[test]
 fn page_shows_and_follows_the_tree() -> Result<()> {
-    let mut ensemble = Ensemble::with_lines("ui-reading", &[Zab; 3], SUPERUSER)?;
+    let mut ensemble = Ensemble::with_lines("ui-reading", &[kind(); 3], SUPERUSER)?;
     ensemble.serve(&[1, 2, 3])?;
     let mut page = Page::open(&ensemble.addresses(&[1, 2, 3]), &LOGIN)?;
     page.create("/shop/config", CONFIG)?;
@@ -47,7 +47,8 @@ fn page_shows_and_follows_the_tree() -> Result<()> {
 
 fn check_keyboard_and_values(page: &mut Page) -> Result<()> {
     let browser = &mut page.browser;
-    for (path, count) in [("/clickhouse", "15"), ("/kafka", "5"), ("/shop", "6")] {
+    let counts = if is_zab() { ["15", "5", "6"] } else { ["1", "2", "3"] };
+    for (path, count) in ["/clickhouse", "/kafka", "/shop"].into_iter().zip(counts) {
         browser.wait_for_text(&format!("{} .count", row(path)), count)?;
     }
     for key in ["ArrowDown", "ArrowDown", "ArrowDown", "ArrowRight"] {
@@ -83,7 +84,10 @@ fn check_queue(page: &mut Page, ensemble: &Ensemble) -> Result<()> {
     }
     let expect = |page: &mut Page, name: &str, user: &str, index: usize, id| {
         let session = holders[index].session().map_or(0, |it| it.id);
-        let text = format!("{session:#x} on {} 127.0.0.1 digest:{user}", ensemble.address(id));
+        let mut text = format!("{session:#x}");
+        if is_zab() {
+            text = format!("{text} on {} 127.0.0.1 digest:{user}", ensemble.address(id));
+        }
         page.browser.wait_for_text("#owners tbody tr", &text)?;
         page.browser.wait_for_text("#owners tbody tr", &format!("1 {name}"))
     };
@@ -92,7 +96,8 @@ fn check_queue(page: &mut Page, ensemble: &Ensemble) -> Result<()> {
     for path in ["/shop/locks/checkout", "/kafka", "/kafka/brokers"] {
         page.browser.click(&format!("{}[aria-expanded] .arrow", row(path)), "")?;
     }
-    page.browser.wait_for_text("#owners tbody tr:nth-child(3)", &ensemble.address(1))?;
+    let last = if is_zab() { ensemble.address(1) } else { "9d2a".to_owned() };
+    page.browser.wait_for_text("#owners tbody tr:nth-child(3)", &last)?;
     page.browser.wait_for_text(&row("/kafka/brokers/topics"), "1")?;
     let mut backgrounds = Vec::new();
     for scheme in ["dark", "light"] {
@@ -147,13 +152,19 @@ fn check_subtree(page: &mut Page, server: &str) -> Result<()> {
     browser.fill("[name=data]", "HOST-7")?;
     browser.click("#search button", "Search")?;
     browser.wait_for_text("#search-job", "Found 12 znodes.")?;
-    browser.fill("[name=pattern]", "ica-1")?;
+    browser.fill("[name=root]", "/clickhouse/tables ")?;
+    browser.fill("[name=pattern]", "ica-1 ")?;
     browser.click("#search button", "Search")?;
     browser.wait_for_text("#search-job", "Found 4 znodes.")?;
     browser.click("#found a", "replica-12")?;
     browser.wait_for_text("#value", "host-7")?;
     browser.click("#tree-tab", "")?;
-    browser.wait_for_text("[aria-selected=true]", "replica-12")
+    browser.wait_for_text("[aria-selected=true]", "replica-12")?;
+    browser.press("s")?;
+    ensure!(
+        browser.evaluate("document.querySelector('[name=root]').value")? == "/clickhouse/tables "
+    );
+    browser.click("#tree-tab", "")
 }
 
 fn check_markup(page: &mut Page) -> Result<()> {
@@ -175,7 +186,7 @@ fn check_markup(page: &mut Page) -> Result<()> {
 
 #[test]
 fn large_parent_scrolls_and_a_larger_one_is_listed_only_on_request() -> Result<()> {
-    let server = Server::temporary("ui-large", Zab, "")?;
+    let server = Server::temporary("ui-large", kind(), "")?;
     let mut page = Page::open(&server.client_address().to_string(), &[])?;
     page.create("/large", "")?;
     let paths = Vec::from_iter((0..100_000).map(|number| format!("/large/part-{number:05}")));
@@ -193,7 +204,7 @@ fn large_parent_scrolls_and_a_larger_one_is_listed_only_on_request() -> Result<(
     browser.evaluate("document.querySelector('#tree').scrollTop = 1e9")?;
     browser.wait_for_text(&row(&paths[99_999]), "part")?;
     ensure!(browser.evaluate("document.querySelectorAll('.row').length < 50")? == true);
-    browser.fill("#filter", "-4242")?;
+    browser.fill("#filter", "-4242 ")?;
     browser.wait_for_text("#tree", "10 of 100,000 contain “-4242” part-42420")?;
 
     browser.click("#search-tab", "")?;

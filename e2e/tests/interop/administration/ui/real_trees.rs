@@ -1,7 +1,6 @@
 //! How the page shows, searches and edits the trees of real applications.
 
 use anyhow::{Result, ensure};
-use e2e::local::server::Kind::Zab;
 use e2e::local::server::Server;
 use e2e::wait::poll_for;
 use serde_json::{Value, json};
@@ -10,12 +9,12 @@ use super::applications::{
     self, CLICKHOUSE_TABLE, GBK_SETTINGS, GBK_TEXT, HBASE_MASTER, LOCK, LOCK_IDS, MASTER_VALUE,
     PARTITIONS, PROVIDERS, REGION_SERVERS, SOLR_CONFIG, SOLR_ELECTION, encode, provider_url,
 };
-use super::page::{EDITOR, LOGIN, Page, SUPERUSER};
+use super::page::{EDITOR, LOGIN, Page, SUPERUSER, is_zab, kind};
 use crate::administration::browser::TIMEOUT;
 
 #[test]
 fn trees_of_applications_are_readable_and_searchable() -> Result<()> {
-    let server = Server::temporary("ui-applications", Zab, SUPERUSER)?;
+    let server = Server::temporary("ui-applications", kind(), SUPERUSER)?;
     let options = [&LOGIN[..], &["--write"]].concat();
     let mut page = Page::open(&server.client_address().to_string(), &options)?;
     applications::create_all(&page)?;
@@ -26,6 +25,7 @@ fn trees_of_applications_are_readable_and_searchable() -> Result<()> {
     check_xml(&mut page)?;
     check_encodings(&mut page)?;
     check_transfer(&mut page)?;
+    check_similar_names(&mut page)?;
     check_search(&mut page)?;
     page.finish()
 }
@@ -39,17 +39,18 @@ fn check_layout(page: &mut Page) -> Result<()> {
         .filter(it => it.scrollWidth > it.clientWidth).map(it => it.id || it.tagName).concat(\
         [...document.querySelectorAll('.session')].filter(it => it.getClientRects().length > 1)\
         .map(it => it.innerText))";
+    let owner = if is_zab() { "127.0.0.1" } else { "Session" };
     let entry = format!("{CLICKHOUSE_TABLE}/log/log-0000000001");
     for (name, path, text) in [
         ("kafka", &*format!("{PARTITIONS}/2/state"), "controller_epoch"),
         ("solr-config", SOLR_CONFIG, "luceneMatchVersion"),
-        ("solr-election", SOLR_ELECTION, "127.0.0.1"),
+        ("solr-election", SOLR_ELECTION, owner),
         ("clickhouse", &entry, "source replica"),
         ("hbase-master", HBASE_MASTER, "PBUF"),
         ("hbase", REGION_SERVERS, "Size of the subtree"),
-        ("dubbo-provider", &provider(), "127.0.0.1"),
+        ("dubbo-provider", &provider(), owner),
         ("dubbo", PROVIDERS, "Size of the subtree"),
-        ("curator", LOCK, "127.0.0.1"),
+        ("curator", LOCK, owner),
     ] {
         page.open_in_tree(path)?;
         page.browser.wait_for_text("article", text)?;
@@ -66,9 +67,9 @@ fn check_owners(page: &mut Page) -> Result<()> {
     for (path, title, rows) in [
         (REGION_SERVERS, "Owners Znode", 3),
         (&format!("{REGION_SERVERS}/{server}"), "Owner Znode", 1),
-        (SOLR_ELECTION, "Queue 2 in order", 2),
+        (SOLR_ELECTION, "2 in the order of their numbers", 2),
         ("/kafka/brokers/ids", "Owners Znode", 3),
-        (LOCK, "Queue 3 in order. The first holds the lock", 3),
+        (LOCK, "3 in the order of their numbers", 3),
     ] {
         page.open_in_tree(path)?;
         page.browser.wait_for_text("#owners", title)?;
@@ -245,6 +246,35 @@ fn search(page: &mut Page, field: &str, text: &str, expected: &str) -> Result<()
     browser.fill(&format!("[name={field}]"), text)?;
     browser.click("#search button", "Search")?;
     browser.wait_for_text("#search-job", expected)
+}
+
+fn check_similar_names(page: &mut Page) -> Result<()> {
+    const PARTS: [&str; 3] = ["east", "north", "west"];
+    let padding = "long-".repeat(12);
+    let path = |part: &str| format!("/similar/{padding}{part}-{padding}1700000000");
+    // Many empty znodes need more memory than a small value.
+    page.create(&path("east"), "x".repeat(300))?;
+    page.create(&path("west"), "")?;
+    for number in 0..10 {
+        page.create(&format!("{}/{number}", path("north")), "")?;
+    }
+    page.open_in_tree("/similar")?;
+    let names = shown_children(page, "/similar", 3)?;
+    ensure!(names.iter().zip(PARTS).all(|(name, part)| name.contains(&part[..2])), "{names:#?}");
+    page.browser.click("#measure", "")?;
+    page.browser.wait_for_text("#largest tbody tr", "north")?;
+    page.ensure(
+        "[...document.querySelectorAll('#largest progress')]\
+         .every((it, index, all) => index === 0 || it.position < all[index - 1].position)",
+    )?;
+    page.browser.click("#search-tab", "")?;
+    search(page, "pattern", &padding, "Found 3 znodes.")?;
+    page.save_screenshot("similar-names")?;
+    for part in PARTS {
+        page.browser.wait_for_text("#found", part)?;
+        page.browser.wait_for_text("#largest", part)?;
+    }
+    Ok(())
 }
 
 fn check_search(page: &mut Page) -> Result<()> {

@@ -6,19 +6,20 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use client::{Acl, CreateMode, Watch, permission};
 use e2e::local::clients::Clients;
-use e2e::local::server::Kind::Zab;
 use e2e::local::server::Server;
 
-use super::page::{EDITOR, Page, SUPERUSER};
+use super::page::{EDITOR, Page, SUPERUSER, is_zab, kind};
 
 #[test]
 fn ordinary_user_is_warned_and_told_what_happened() -> Result<()> {
     // With `cons` and `wchp` allowed, every user would see the clients of sessions.
-    let lines = format!("{SUPERUSER}forceSync=no\n4lw.commands.whitelist=srvr,mntr,ruok\n");
-    let server = Server::temporary("ui-warnings", Zab, &lines)?;
+    let lines = "forceSync=no\n4lw.commands.whitelist=srvr,mntr,ruok\n";
+    let lines = format!("{SUPERUSER}{lines}DigestAuthenticationProvider.digestAlg=SHA-256\n");
+    let server = Server::temporary("ui-warnings", kind(), &lines)?;
     let address = server.client_address().to_string();
     let mut page = Page::open(&address, &["--user=bob", "--digest", "--write"])?;
     check_password_in_acl(&mut page)?;
+    check_password_or_hash(&mut page, &address)?;
     check_excluded_login(&mut page)?;
     check_growing_subtree(&mut page, &address)?;
     check_partial_delete(&mut page)?;
@@ -26,7 +27,8 @@ fn ordinary_user_is_warned_and_told_what_happened() -> Result<()> {
 
     page.create_as("/owned", "", CreateMode::Ephemeral)?;
     page.visit("/owned")?;
-    page.browser.wait_for_text("#owners", "Only the superuser sees which client has a session.")?;
+    let note = "Only the superuser sees which client has a session.";
+    page.browser.wait_for_text("#owners", if is_zab() { note } else { "Owner" })?;
     ensure!(page.browser.evaluate("document.body.innerText.includes('password')")? == false);
     page.finish()
 }
@@ -42,7 +44,9 @@ fn check_password_in_acl(page: &mut Page) -> Result<()> {
     page.browser.fill(EDITOR, "digest:bob:bench:cdrwa")?;
     page.browser.click("dialog button", "Save")?;
     page.browser.wait_for_text("#acl-warning", "The entry of bob has no password hash")?;
+    page.browser.wait_for_text("#acl-warning", "locks its user out unless")?;
     page.save_screenshot("acl-warning")?;
+    page.browser.evaluate("document.querySelector('#acl-warning select').value = 'SHA-256'")?;
     ensure!(acl_version(page, "/private")? == 0);
     page.browser.click("dialog button", "Hash the password")?;
     page.submit("Save")?;
@@ -57,6 +61,37 @@ fn check_password_in_acl(page: &mut Page) -> Result<()> {
     page.browser.click("dialog button", "Create")?;
     page.browser.wait_for_text("#acl-warning", "The entry of eve has no password hash")?;
     page.submit("Cancel")
+}
+
+/// Each of the two entries could be a password of 32 random bytes, or a hash.
+fn check_password_or_hash(page: &mut Page, address: &str) -> Result<()> {
+    const PASSWORD: &str = "app:q5Zt0m+Jx1cV8yLw3RkP/7dHn2sEaU9oB4fGiT6vXjM=";
+    const HASH: &str = "carol:9zW9nUr1/TAYF1PDkfjQd9mquOKZzvZUWnZWwcaiuio=";
+    page.create("/shared", "value")?;
+    page.visit("/shared")?;
+    page.browser.click("#acl button", "Edit")?;
+    let acl = format!("digest:{PASSWORD}:r\ndigest:{HASH}:r\nauth::cdrwa");
+    page.browser.fill(EDITOR, &acl)?;
+    page.browser.click("dialog button", "Save")?;
+    page.browser.wait_for_text("#acl-warning", "entry of app have a password, or its hash?")?;
+    page.save_screenshot("acl-question")?;
+    page.browser.click("#acl-warning button", "Hash the password")?;
+    page.browser.wait_for_text("#acl-warning .question", "entry of carol have a password")?;
+    page.browser.click("#acl-warning button", "It is a hash")?;
+    ensure!(acl_version(page, "/shared")? == 0);
+    page.submit("Save")?;
+    page.browser.wait_for_text("#acl", HASH)?;
+    for login in [PASSWORD, "carol:secret"] {
+        let (client, _) = page.clients.connect(address)?;
+        page.clients.wait(client.add_auth("digest", login.as_bytes()))?;
+        page.clients.wait(client.get_data("/shared", Watch::No))?;
+    }
+    // The stored entries are hashes, so the next edit has no question.
+    page.browser.click("#acl button", "Edit")?;
+    let stored = page.browser.evaluate(&format!("document.querySelector({EDITOR:?}).value"))?;
+    page.browser
+        .fill(EDITOR, &format!("{}\nip:192.0.2.1:r", stored.as_str().unwrap_or_default()))?;
+    page.submit("Save")
 }
 
 fn check_excluded_login(page: &mut Page) -> Result<()> {
@@ -78,6 +113,10 @@ fn check_excluded_login(page: &mut Page) -> Result<()> {
         page.visit(&path)?;
         page.browser.click("#acl button", "Edit")?;
         page.browser.fill(EDITOR, acl)?;
+        if acl.starts_with("digest:") {
+            page.browser.click("dialog button", "Save")?;
+            page.browser.click("#acl-warning button", "It is a hash")?;
+        }
         if let Some(warning) = warning {
             page.browser.click("dialog button", "Save")?;
             page.browser
@@ -138,7 +177,7 @@ fn check_partial_delete(page: &mut Page) -> Result<()> {
     for path in ["/mixed/a", "/mixed/b", "/mixed/kept/child"] {
         page.create(path, "")?;
     }
-    let read_only = Acl { perms: permission::READ, ..Acl::OPEN };
+    let read_only = Acl { perms: permission::READ | permission::ADMIN, ..Acl::OPEN };
     page.clients.wait(page.client.set_acl("/mixed/kept", &[read_only], -1))?;
     page.start_deleting("/mixed")?;
     page.browser.click("dialog button", "Delete")?;
@@ -146,6 +185,12 @@ fn check_partial_delete(page: &mut Page) -> Result<()> {
                    delete /mixed/kept/child: the ACL of its parent does not allow it";
     page.browser.wait_for_text("dialog", message)?;
     page.browser.wait_for_text("dialog", "This deletes 3 znodes")?;
+    let unreadable = Acl { perms: permission::ADMIN, ..Acl::OPEN };
+    page.clients.wait(page.client.set_acl("/mixed/kept", &[unreadable], -1))?;
+    page.browser.click("dialog button", "Delete")?;
+    let message =
+        "could not delete 3 znodes. The first failure: cannot delete /mixed/kept: its ACL";
+    page.browser.wait_for_text("dialog", message)?;
     page.submit("Cancel")
 }
 

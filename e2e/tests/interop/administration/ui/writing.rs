@@ -3,14 +3,13 @@
 use anyhow::{Result, ensure};
 use client::{Acl, CreateMode, Watch};
 use e2e::local::ensemble::Ensemble;
-use e2e::local::server::Kind::Zab;
 
-use super::page::{EDITOR, Page, SUPERUSER, gzip, row};
+use super::page::{EDITOR, Page, SUPERUSER, gzip, is_zab, kind, row};
 
 #[test]
 fn page_changes_only_what_the_user_saw_and_typed() -> Result<()> {
     let lines = format!("{SUPERUSER}4lw.commands.whitelist=srvr,mntr,ruok\n");
-    let mut ensemble = Ensemble::with_lines("ui-writing", &[Zab; 3], &lines)?;
+    let mut ensemble = Ensemble::with_lines("ui-writing", &[kind(); 3], &lines)?;
     ensemble.serve(&[1, 2, 3])?;
     let mut page = Page::open(&ensemble.address(1), &["--write"])?;
     check_exact_bytes(&mut page)?;
@@ -46,9 +45,11 @@ fn page_changes_only_what_the_user_saw_and_typed() -> Result<()> {
 
 fn check_exact_bytes(page: &mut Page) -> Result<()> {
     let packed = gzip("-c", b"one")?;
-    let cases: [(&[u8], &str, &[u8]); 6] = [
+    let cases: [(&[u8], &str, &[u8]); 8] = [
         (b"a\r\nb\r\n", "a\nnew\nb\n", b"a\r\nnew\r\nb\r\n"),
         (b"a\nb\r\nc\rd", "a\nb\nc\ne", b"a\nb\r\nc\re"),
+        (b"a\nb\r\nc\n", "a\nedited\nc\n", b"a\nedited\r\nc\n"),
+        (b"a\n\nb\r\n\r\nc", "a\nb\n\nc", b"a\nb\r\n\r\nc"),
         (b"[9007199254740993,1.0]", "[9007199254740993,2.0]", b"[9007199254740993,2.0]"),
         ("\u{feff}é".as_bytes(), "\u{feff}è", "\u{feff}è".as_bytes()),
         (b"\xff\xfe", "ff 00", b"\xff\x00"),
@@ -111,6 +112,12 @@ fn check_create_and_acl(page: &mut Page) -> Result<()> {
     page.browser.wait_for_text(&row("/edited/child"), "no access")?;
     page.browser.wait_for_text("#acl", "world:anyone admin ip:192.0.2.1 read")?;
     page.browser.click("#acl button", "Edit")?;
+    page.browser.fill(EDITOR, "world:anyone:wa")?;
+    page.browser.click("dialog button", "Save")?;
+    page.browser.click("#acl-warning label", "anyway")?;
+    page.submit("Save")?;
+    page.browser.wait_for_text("#acl", "world:anyone write admin")?;
+    page.browser.click("#acl button", "Edit")?;
     page.browser.fill(EDITOR, "world:anyone:cdrwa")?;
     page.submit("Save")?;
     page.clients.wait(page.client.get_data("/edited/child", Watch::No))?;
@@ -120,22 +127,22 @@ fn check_create_and_acl(page: &mut Page) -> Result<()> {
     page.visit("/owned")?;
     let session = page.client.session().map_or(0, |it| it.id);
     page.browser.wait_for_text("#owners", &format!("{session:#x}"))?;
-    page.browser.wait_for_text("#owners", "Only the superuser")
+    page.browser.wait_for_text("#owners", if is_zab() { "Only the superuser" } else { "Owner" })
 }
 
 fn check_delete(page: &mut Page) -> Result<()> {
     page.visit("/bytes/0")?;
     page.browser.click("#actions button", "Delete")?;
     page.submit("Delete")?;
-    page.browser.wait_for_text("#totals", "Children 5")?;
+    page.browser.wait_for_text("#totals", "Children 7")?;
     page.browser.click("#actions button", "Delete")?;
-    page.browser.wait_for_text("dialog", "This deletes 6 znodes")?;
+    page.browser.wait_for_text("dialog", "This deletes 8 znodes")?;
     page.browser.fill("dialog input", "byte")?;
     ensure!(page.browser.evaluate("document.querySelector('dialog .primary').disabled")? == true);
     page.browser.fill("dialog input", "bytes")?;
     page.create("/bytes/late", "")?;
     page.browser.click("dialog[open] button", "Delete")?;
-    page.browser.wait_for_text("dialog", "This deletes 7 znodes")?;
+    page.browser.wait_for_text("dialog", "This deletes 9 znodes")?;
     page.browser.wait_for_text("dialog .notice", "more znodes than were shown")?;
     page.submit("Delete")?;
     ensure!(page.clients.wait(page.client.exists("/bytes", Watch::No))?.is_none());

@@ -15,10 +15,13 @@
  * @property {number} numChildren
  *
  * @typedef {"missing" | "denied" | "invalid"} Problem
- * @typedef {{stat?: Stat, descendants?: number | null, problem?: Problem}} Row
+ * @typedef {{stat?: Stat, descendants?: number | null, problem?: Problem, watchId?: number}} Row
  * @typedef {{data: string | null, unpacked: string | null, stat: Stat}} Data
- * @typedef {{names: string[], queueStart: number}} Children
- * @typedef {{unhashed: string[], hashed: string, lacking: string[]}} Review
+ * @typedef {{index: number, stat: Stat | null}} Sibling
+ * @typedef {{names: string[], queueStart: number, first: Sibling[]}} Children
+ * @typedef {{id: string, user: string, mayBeHash: boolean, hashedIds: string[]}} Digest
+ * @typedef {{digests: Digest[], algorithms: string[], lacking: string[]}} Review
+ * @typedef {{path: string, znodes: number, bytes: number, memory: number}} Size
  * @typedef {{acl: {scheme: string, id: string, permissions: string}[], stat: Stat}} Acl
  * @typedef {{address: string, user: string, pod: string | null, server: string}} Owner
  * @typedef {{visited: number, found?: string[], text?: string}} Part
@@ -26,7 +29,7 @@
  *
  * @typedef {object} Results
  * @property {{name: string, chroot: string, user: string | null, mayWrite: boolean}} about
- * @property {{rows: Row[], isZab: boolean}} rows
+ * @property {{rows: Row[], isZab: boolean, session: string}} rows
  * @property {Children} children
  * @property {Data} data
  * @property {string} encode
@@ -34,9 +37,9 @@
  * @property {Review} reviewAcl
  * @property {Record<string, Owner | null | undefined>} owners
  * @property {number} count
- * @property {{sizes: {path: string, znodes: number, bytes: number}[], skipped: number}} measure
+ * @property {{sizes: Size[], skipped: number}} measure
  * @property {{skipped: number}} search
- * @property {{znodes: number, skipped: number}} export
+ * @property {{znodes: number, ephemerals: number, skipped: number}} export
  * @property {string} create
  * @property {string} setData
  * @property {string} setAcl
@@ -46,7 +49,6 @@
 // The exit codes of the command that the page tells apart.
 export const CONFLICT = 4;
 export const UNAVAILABLE = 6;
-export const INCOMPLETE = 7;
 
 const TOKEN = "zab-token";
 

@@ -25,6 +25,7 @@ const STAT_FIELDS = [
 /** @param {string} path */
 const select = (path) => ({
   path,
+  session: state.session,
   data: /** @type {Resource<Data>} */ (new Resource()),
   acl: /** @type {Resource<Acl>} */ (new Resource()),
   // Apache ZooKeeper counts a subtree only on request.
@@ -43,7 +44,7 @@ function drawTotals({ stat, descendants }) {
   const total = (/** @type {string} */ name, /** @type {Node | string} */ value) =>
     element("div", {}, element("dt", {}, name), element("dd", {}, value));
   const load = () => count.update(String(Date.now()), () => call("count", path));
-  show(byId("totals"), [path, stat?.dataLength, stat?.numChildren, below, age], () => {
+  show(byId("totals"), [count, stat?.dataLength, stat?.numChildren, below, age], () => {
     if (!stat || !age) return [];
     return [
       total("Data", formatBytes(stat.dataLength)),
@@ -90,11 +91,27 @@ function drawCard(title, resource, build) {
   });
 }
 
+/** Keeps the reader's place in a value that changes. @param {Resource<Data> | undefined} data */
+function drawValue(data) {
+  const before = byId("value").querySelector("pre");
+  const place = { top: before?.scrollTop, left: before?.scrollLeft };
+  const hasFocus = document.activeElement === before;
+  drawCard("Value", data, (value) => buildValue(current.path, value, current.choice));
+  const after = byId("value").querySelector("pre");
+  if (!after || after === before || after.className !== before?.className) return;
+  after.scrollTo(place);
+  if (hasFocus) after.focus({ preventScroll: true });
+}
+
 /** Returns the paths whose rows it needs. */
 export function drawDetails() {
   const path = state.selected;
   if (path !== current.path) {
     current = select(path);
+    forgetSizes();
+  } else if (state.session !== current.session) {
+    // These are read only on request, so they would stay.
+    Object.assign(current, { session: state.session, count: new Resource() });
     forgetSizes();
   }
   const { data, acl } = current;
@@ -103,7 +120,9 @@ export function drawDetails() {
   if (stat) data.update(`${stat.mZxid} ${stat.aclVersion}`, () => call("data", path));
   // The ADMIN permission alone allows reading the ACL, and so repairing it.
   const hasAcl = Boolean(stat) || problem === "denied";
-  if (hasAcl) acl.update(`${stat?.cZxid} ${stat?.aclVersion}`, () => call("acl", path));
+  // Without a Stat, the page knows only of the user's own changes.
+  const aclVersion = stat ? `${stat.cZxid} ${stat.aclVersion}` : String(state.writes);
+  if (hasAcl) acl.update(aclVersion, () => call("acl", path));
 
   show(byId("path"), [path], () => [
     ...ancestors(path).map((it) => link(it, it === "/" ? it : `${brief(nameOf(it))}/`)),
@@ -120,7 +139,7 @@ export function drawDetails() {
   ]);
   show(byId("problem"), [problem], () => [problem && PROBLEMS[problem]]);
   drawTotals(row);
-  drawCard("Value", stat && data, (value) => buildValue(path, value, current.choice));
+  drawValue(stat && data);
   drawCard("ACL", hasAcl ? acl : undefined, buildAcl);
   byId("sizes").hidden = !stat?.numChildren;
   show(byId("stat"), [JSON.stringify(stat)], () => {

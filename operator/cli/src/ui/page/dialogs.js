@@ -1,10 +1,10 @@
 // The dialogs that change znodes. Each write names the version that its dialog showed.
 
 import { AclWarning } from "./acl.js";
-import { call, CONFLICT, hasCode, INCOMPLETE } from "./calls.js";
+import { call, CONFLICT, hasCode } from "./calls.js";
 import { button, byId, element, formatZnodes, printable, sentence } from "./dom.js";
 import { encode, isExact, toText, UTF8 } from "./encodings.js";
-import { go, join, listings, nameOf, parentOf, state } from "./model.js";
+import { endPauses, go, join, nameOf, parentOf, state } from "./model.js";
 import { briefPath } from "./names.js";
 import { contentOf, fromHex, indent, isJson, restoreLineEnds, toBase64, toHex } from "./value.js";
 import { indentXml, isXml } from "./xml.js";
@@ -13,18 +13,22 @@ import { indentXml, isXml } from "./xml.js";
 /** @import { Child } from "./dom.js" */
 
 const dialog = /** @type {HTMLDialogElement} */ (byId("dialog"));
-const CHANGED = "another client has changed it meanwhile, so nothing was saved";
+// The change can be the user's own earlier attempt, whose response was lost.
+const CHANGED = "the znode has changed since you opened it, so nothing was saved this time";
+const RUNNING = "In progress. This cannot be cancelled.";
 let hasInput = false;
+let isRunning = false;
 
 dialog.oninput = () => {
   hasInput = true;
 };
-// Escape must not discard what the user has typed. Cancel does.
-dialog.onkeydown = (event) => {
-  if (event.key === "Escape" && hasInput) event.preventDefault();
+// Escape must not discard what the user has typed, or hide a running write. Such a write disables
+// the controls, so the key may be pressed outside the dialog.
+document.onkeydown = (event) => {
+  if (event.key === "Escape" && dialog.open && (hasInput || isRunning)) event.preventDefault();
 };
 dialog.oncancel = (event) => {
-  if (hasInput) event.preventDefault();
+  if (hasInput || isRunning) event.preventDefault();
 };
 window.onbeforeunload = (event) => {
   if (dialog.open && hasInput) event.preventDefault();
@@ -49,23 +53,34 @@ function open(title, verb, content, submit) {
   const problem = element("p", { className: "notice", role: "alert" });
   problem.dataset.level = "bad";
   const main = element("button", { type: "submit", className: "primary" }, verb);
-  const actions = element("div", "line", button("Cancel", () => dialog.close(), "end"), main);
+  const cancel = button("Cancel", () => dialog.close(), "end");
+  const status = element("div", { className: "job", role: "status" });
+  const actions = element("div", "line", status, cancel, main);
+  const fields = element("fieldset", {}, ...content);
   const header = element("h2", { id: "dialog-title" }, printable(title));
-  const form = element("form", { autocomplete: "off" }, header, ...content, problem, actions);
+  const form = element("form", { autocomplete: "off" }, header, fields, problem, actions);
+  const setRunning = (/** @type {boolean} */ runs) => {
+    isRunning = runs;
+    fields.disabled = runs;
+    main.disabled = runs;
+    cancel.hidden = runs;
+    status.replaceChildren(...(runs ? [RUNNING, element("progress")] : []));
+  };
   form.onsubmit = async (event) => {
     event.preventDefault();
-    main.disabled = true;
+    setRunning(true);
     problem.textContent = "";
     try {
-      if ((await submit()) !== false) dialog.close();
+      // A browser can close the dialog by itself, so it may have another form by now.
+      if ((await submit()) !== false && form.isConnected) dialog.close();
     } catch (error) {
       problem.textContent = sentence(error);
     }
-    main.disabled = false;
-    // A disabled button loses the focus, and Escape would then bypass the dialog.
+    setRunning(false);
+    // A disabled control has lost the focus.
     if (dialog.open) (form.querySelector("textarea") ?? main).focus();
-    // The user's own change shows at once, however large the parent is.
-    for (const listing of listings.values()) if (listing.nextAt < Infinity) listing.nextAt = 0;
+    endPauses();
+    state.writes++;
     state.changed();
   };
   hasInput = false;
@@ -138,6 +153,8 @@ function syntaxTools(area, syntax) {
  */
 export async function editData(path, shown, chosen) {
   const encoding = chosen && (await isExact(contentOf(shown), chosen)) ? chosen : undefined;
+  // The user may have opened another dialog during that wait.
+  if (dialog.open) return;
   const textOf = (/** @type {Data} */ it) => encoding && toText(contentOf(it), encoding);
   const text = textOf(shown) ?? "";
   const syntax = SYNTAXES.find((it) => it.is(text));
@@ -181,7 +198,7 @@ export function editAcl(path, shown) {
     format: aclText,
     read: () => call("acl", path),
     write: (acl, { stat }) => call("setAcl", path, { acl, seen: stat }),
-    warning: new AclWarning(),
+    warning: new AclWarning(shown),
   });
 }
 
@@ -192,7 +209,7 @@ export function createChild(parent, shown) {
   const sequential = element("input", { type: "checkbox" });
   const option = element("label", {}, sequential, " Append a sequence number");
   const fields = [field("Name", name), option, field("Value", value), field("ACL", acl)];
-  const warning = new AclWarning();
+  const warning = new AclWarning(shown);
   open(`New child of ${briefPath(parent)}`, "Create", [...fields, warning.notice], async () => {
     // Many trees give their users no admin permission, so the parent's ACL gets no warning.
     if (acl.value !== aclText(shown) && !(await warning.accepts(acl))) return false;
@@ -222,10 +239,10 @@ export function deleteZnode(path, seen) {
     try {
       await call("delete", path, { isRecursive, count, includesNew: whatever.checked, seen });
     } catch (error) {
-      const hasChanged = isRecursive && hasCode(error, CONFLICT);
-      if (hasChanged || hasCode(error, INCOMPLETE)) await recount();
-      // A subtree that keeps growing never has the count that was shown.
-      if (hasChanged) offer.hidden = false;
+      // A znode that keeps changing never has the version or the count that was shown.
+      if (hasCode(error, CONFLICT)) offer.hidden = false;
+      // The user needs the error of the deletion, even if the count fails too.
+      if (isRecursive) await recount().catch(() => {});
       throw error;
     }
     go(parentOf(path));

@@ -18,11 +18,14 @@ let isDrawPending = false;
 // Whether the next request should not wait for its second.
 let isUrgent = false;
 let ensemble = "";
+// The znode that was selected when the search was last in view.
+let selectedInSearch = "";
 
 function draw() {
   isDrawPending = false;
   const before = paths;
-  paths = new Set([...drawTree(), ...drawDetails(), ...drawOwners()]);
+  paths = new Set([...drawTree(), ...drawDetails()]);
+  drawOwners();
   isUrgent ||= [...paths].some((path) => !before.has(path));
   document.title = `${brief(nameOf(state.selected))} · ${ensemble}`;
 }
@@ -52,13 +55,16 @@ function followAddress() {
 
 /** @param {boolean} isSearch */
 function showPane(isSearch) {
+  if (!byId("search-pane").hidden) selectedInSearch = state.selected;
   for (const name of ["tree", "search"]) {
     const isShown = isSearch === (name === "search");
     byId(`${name}-pane`).hidden = !isShown;
     byId(`${name}-tab`).ariaPressed = String(isShown);
   }
   const form = /** @type {HTMLFormElement} */ (byId("search"));
-  form.root.value = rows.get(state.selected)?.stat?.numChildren ? state.selected : "/";
+  // The root of the last search stays, unless the user has since selected a parent in the tree.
+  const isParent = rows.get(state.selected)?.stat?.numChildren;
+  if (isSearch && isParent && state.selected !== selectedInSearch) form.root.value = state.selected;
   (isSearch ? form.pattern : byId("tree")).focus();
   revealSelection();
   state.changed();

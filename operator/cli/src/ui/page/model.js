@@ -7,6 +7,8 @@ import { fragment } from "./dom.js";
 const UNASKED_CHILDREN_MAX = 100_000;
 // A changing parent is listed again after this time for each child: 20 s for 100,000.
 const PAUSE_PER_CHILD_MS = 0.2;
+// A larger parent is not listed just to watch it again. Its Stat shows a change within seconds.
+const REWATCHED_CHILDREN_MAX = 10_000;
 const RETRY_MS = 1000;
 // The rows that are remembered, so that scrolling back shows them at once.
 const ROWS_MAX = 5000;
@@ -17,6 +19,10 @@ export const state = {
   selected: "/",
   mayWrite: false,
   isZab: false,
+  // The id of the command's session. Another session can see another tree with the same versions.
+  session: "",
+  // Counts the writes that the user has submitted.
+  writes: 0,
   // Counts the changes that add or remove lines of the tree.
   layout: 0,
   // Draws the page, and asks soon for the rows that have come into view.
@@ -44,13 +50,13 @@ export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 /** Returns the root first. @type {(path: string) => string[]} */
 export const ancestors = (path) =>
   path === "/" ? [] : [...ancestors(parentOf(path)), parentOf(path)];
-/** @param {import("./calls.js").Stat | undefined} stat */
-export const isEphemeral = (stat) => stat !== undefined && stat.ephemeralOwner !== "0x0";
+/** @param {import("./calls.js").Stat | null | undefined} stat */
+export const isEphemeral = (stat) => Boolean(stat && stat.ephemeralOwner !== "0x0");
 /** @param {string} path */
 export const go = (path) => location.assign(fragment(path));
 
 /**
- * The result of a call, which is repeated when the version of its znode changes.
+ * The result of a call, which is repeated when the version of its znode or the session changes.
  * @template T
  */
 export class Resource {
@@ -59,8 +65,9 @@ export class Resource {
   /** @type {string | undefined} */ version;
   nextAt = 0;
 
-  /** @param {string} version @param {() => Promise<T>} load */
-  async update(version, load, pauseMs = 0) {
+  /** @param {string} znodeVersion @param {() => Promise<T>} load */
+  async update(znodeVersion, load, pauseMs = 0) {
+    const version = `${state.session} ${znodeVersion}`;
     if (version === this.version || Date.now() < this.nextAt) return;
     this.nextAt = Infinity;
     try {
@@ -79,7 +86,7 @@ export const needsConfirmation = (path) =>
 
 /** Returns the children as last listed, and lists them if they have changed. */
 export function list(/** @type {string} */ path) {
-  const stat = rows.get(path)?.stat;
+  const { stat, watchId } = rows.get(path) ?? {};
   /** @type {Resource<import("./calls.js").Children>} */
   const listing = listings.get(path) ?? new Resource();
   listings.set(path, listing);
@@ -90,10 +97,17 @@ export function list(/** @type {string} */ path) {
       for (const name of children.names) if (!before.has(name)) changes.add(join(path, name));
       return children;
     };
-    const version = [stat.cZxid, stat.cversion, stat.aclVersion].join();
+    // Only listing the children sets the watch on them.
+    const watch = stat.numChildren <= REWATCHED_CHILDREN_MAX && watchId;
+    const version = [stat.cZxid, stat.cversion, stat.aclVersion, watch].join();
     listing.update(version, load, stat.numChildren * PAUSE_PER_CHILD_MS);
   }
   return listing.value;
+}
+
+/** Lets the next change of each parent show at once, however large the parent is. */
+export function endPauses() {
+  for (const listing of listings.values()) if (listing.nextAt < Infinity) listing.nextAt = 0;
 }
 
 /** @type {(path: string, isOpen: boolean) => void} */
@@ -108,6 +122,13 @@ export async function readRows(paths) {
   const signal = AbortSignal.timeout(ROWS_TIMEOUT_MS);
   const result = await call("rows", "/", { paths: [...paths] }, { signal });
   state.isZab = result.isZab;
+  if (state.session !== result.session) {
+    state.session = result.session;
+    state.layout++;
+    rows.clear();
+    watched = new Set();
+    endPauses();
+  }
   const version = (/** @type {import("./calls.js").Row | undefined} */ row) =>
     [row?.problem, row?.stat?.mZxid, row?.stat?.pZxid, row?.stat?.aclVersion].join();
   if (rows.size > ROWS_MAX) rows.clear();

@@ -105,3 +105,14 @@ export function distinguish(names, index, room) {
   const usual = excerpt(text, differences, CONTEXT);
   return fits(usual.needed) ? usual.text : excerpt(text, differences, NARROW_CONTEXT).text;
 }
+
+/** Returns the brief names of znodes. Those that would be equal show their differences instead. */
+export function distinctNames(/** @type {string[]} */ paths) {
+  const alike = Map.groupBy([...new Set(paths.map(nameOf))].sort(), brief);
+  return paths.map(nameOf).map((name) => {
+    const names = alike.get(brief(name)) ?? [];
+    if (names.length === 1) return brief(name);
+    const text = distinguish(names, names.indexOf(name), BRIEF_CHARACTERS_MAX);
+    return text.length > BRIEF_CHARACTERS_MAX ? `${text.slice(0, BRIEF_CHARACTERS_MAX)}…` : text;
+  });
+}

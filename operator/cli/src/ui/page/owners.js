@@ -1,4 +1,5 @@
-// Shows the client behind ephemeral znodes, and the queue of a lock or an election.
+// Shows the client behind ephemeral znodes, and the order of sequential ones, such as the queue of
+// a lock.
 
 import { call } from "./calls.js";
 import { byId, element, formatAge, formatCount, heading } from "./dom.js";
@@ -6,10 +7,10 @@ import { printable, sentence, show, table } from "./dom.js";
 import { isEphemeral, join, list, nameOf, parentOf, Resource, rows, state } from "./model.js";
 import { distinguish, link, readable } from "./names.js";
 
+/** @import { Sibling, Stat } from "./calls.js" */
+
 // Only the parent's list tells whether such a name is sequential.
 const MAY_BE_SEQUENTIAL = /\d{10}$/;
-// The children whose owners are shown.
-const SHOWN_MAX = 10;
 // What fits into one line of the first column.
 const LINE_CHARACTERS = 30;
 // A larger parent is not listed just to look for a queue.
@@ -22,21 +23,41 @@ const PAUSE_MS = 2000;
 /** @type {Resource<{asked: string[], found: import("./calls.js").Results["owners"]}>} */
 const owners = new Resource();
 
-/** Returns the children in the page's order. @param {string} path */
-function childrenOf(path) {
-  const count = rows.get(path)?.stat?.numChildren ?? 0;
-  return (count > 0 && count <= CHILDREN_MAX && list(path)) || { names: [], queueStart: 0 };
+/**
+ * @typedef {object} Group the znodes whose owners are shown together
+ * @property {string} parent
+ * @property {string[]} names
+ * @property {Sibling[]} shown the first ones, with their indexes in `names`
+ * @property {boolean} isQueue
+ */
+
+/** Returns the sequential children if one has an owner, or else the others that have one. */
+function childrenOf(/** @type {string} */ parent) {
+  const count = rows.get(parent)?.stat?.numChildren ?? 0;
+  const listed = count > 0 && count <= CHILDREN_MAX ? list(parent) : undefined;
+  const { names = [], queueStart = 0, first = [] } = listed ?? {};
+  const owned = first.filter((it) => isEphemeral(it.stat));
+  if (owned.every((it) => it.index < queueStart)) {
+    return { parent, names, shown: owned, isQueue: false };
+  }
+  // A persistent znode keeps its place, because it blocks a lock like any other.
+  const queue = first.filter((it) => it.index >= queueStart);
+  const shown = queue.map(({ index, stat }) => ({ index: index - queueStart, stat }));
+  return { parent, names: names.slice(queueStart), shown, isQueue: true };
 }
 
-/** Returns the znodes whose owners belong to `path`, and whether those form a queue. */
-function groupOf(/** @type {string} */ path, /** @type {boolean} */ isOwned) {
-  const alone = { parent: parentOf(path), names: [nameOf(path)], isQueue: false };
-  if (isOwned && !MAY_BE_SEQUENTIAL.test(path)) return alone;
-  const parent = isOwned ? parentOf(path) : path;
-  const { names, queueStart } = childrenOf(parent);
-  const queue = names.slice(queueStart);
-  if (isOwned && !queue.includes(nameOf(path))) return alone;
-  return { parent, names: queue.length > 0 ? queue : names, isQueue: queue.length > 0 };
+/** @type {(path: string) => Group} */
+function groupOf(path) {
+  const stat = rows.get(path)?.stat;
+  if (!stat || !isEphemeral(stat)) return childrenOf(path);
+  const parent = parentOf(path);
+  const group = MAY_BE_SEQUENTIAL.test(path) ? childrenOf(parent) : undefined;
+  const index = group?.isQueue ? group.names.indexOf(nameOf(path)) : -1;
+  if (!group || index < 0) {
+    return { parent, names: [nameOf(path)], shown: [{ index: 0, stat }], isQueue: false };
+  }
+  if (group.shown.every((it) => it.index !== index)) group.shown.push({ index, stat });
+  return group;
 }
 
 /** Shortens a name of more than four lines. @type {(names: string[], index: number) => string} */
@@ -46,21 +67,22 @@ function label(names, index) {
   return `${distinguish(names, index, LINE_CHARACTERS).slice(0, 2 * LINE_CHARACTERS)}…`;
 }
 
-/** @type {(count: number, isQueue: boolean) => HTMLElement} */
-function title(count, isQueue) {
+/** The names do not tell a lock from a semaphore or a registry, so this names no holder. */
+function title(/** @type {Group} */ { names, shown, isQueue }) {
   const note = (/** @type {string} */ text) => element("span", "muted", text);
-  const total = formatCount(count);
-  const order = `${total} in order. The first holds the lock, or leads.`;
-  if (isQueue) return heading("Queue", note(order));
-  const part = count > SHOWN_MAX && note(`Among the first ${SHOWN_MAX} of ${total} children`);
-  return heading(count > 1 ? "Owners" : "Owner", part);
+  const total = formatCount(names.length);
+  if (isQueue) return heading("Sequential znodes", note(`${total} in the order of their numbers`));
+  const part = names.length > shown.length && note(`${shown.length} of ${total} children`);
+  return heading(names.length > 1 ? "Owners" : "Owner", part);
 }
 
 /** @type {(first: Node | string, second: string) => HTMLElement} */
 const twoLines = (first, second) => element("div", {}, first, element("span", "note", second));
 
 /** Returns the cells for the session and, if it is known, for its client. */
-function describe(/** @type {string} */ session) {
+function describe(/** @type {Stat | null} */ stat) {
+  if (!stat || !isEphemeral(stat)) return [stat ? "None: persistent" : "No access", ""];
+  const session = stat.ephemeralOwner;
   const owner = owners.value?.found[session];
   const absence = owner === null ? "Not connected" : "Unknown: a server does not respond";
   const id = element("span", "session", session);
@@ -69,41 +91,34 @@ function describe(/** @type {string} */ session) {
   return [twoLines(id, `on ${owner.server}`), twoLines(name, printable(rest.join(" · ")))];
 }
 
-/** Returns the paths whose rows it needs. */
+/** @param {Stat | null} stat */
+const ageOf = (stat) => (stat ? `created ${formatAge(stat.ctime)}` : "");
+
 export function drawOwners() {
-  const path = state.selected;
-  const isOwned = isEphemeral(rows.get(path)?.stat);
-  const { parent, names, isQueue } = groupOf(path, isOwned);
-  const first = names.slice(0, SHOWN_MAX).map((name) => join(parent, name));
-  const paths = [...new Set([...first, ...(isOwned ? [path] : [])])];
-  const entries = paths.flatMap((path) => {
-    const stat = rows.get(path)?.stat;
-    if (!stat || !isEphemeral(stat)) return [];
-    const index = names.indexOf(nameOf(path));
-    return [{ path, index, session: stat.ephemeralOwner, age: formatAge(stat.ctime) }];
-  });
-  const asked = [...new Set(entries.map((it) => it.session))];
+  const group = groupOf(state.selected);
+  const { parent, names, shown, isQueue } = group;
+  const sessions = shown.flatMap(({ stat }) =>
+    stat && isEphemeral(stat) ? stat.ephemeralOwner : [],
+  );
+  const asked = [...new Set(sessions)].sort();
   if (state.isZab && asked.length > 0) {
     const load = async () => ({ asked, found: await call("owners", "/", { sessions: asked }) });
     owners.update([...asked, Math.floor(Date.now() / REFRESH_MS)].join(), load, PAUSE_MS);
   }
-  const inputs = [path, JSON.stringify(entries), names.length, isQueue, owners.value, owners.error];
-  show(byId("owners"), inputs, () => {
-    if (entries.length === 0) return [];
-    const cells = entries.map((it) => {
-      const text = label(names, it.index);
-      const name = it.path === path ? text : link(it.path, text);
-      const kind = it.index === 0 ? "badge good" : "badge plain";
-      const place = isQueue && element("span", kind, formatCount(it.index + 1));
-      const znode = element("div", "place", place, twoLines(name, `created ${it.age}`));
-      return [znode, ...describe(it.session)];
+  const entries = shown.map((it) => [it.index, names[it.index], ageOf(it.stat)]);
+  const inputs = [state.selected, JSON.stringify([entries, sessions]), names.length, isQueue];
+  show(byId("owners"), [...inputs, owners.value, owners.error], () => {
+    if (shown.length === 0) return [];
+    const cells = shown.map(({ index, stat }) => {
+      const path = join(parent, names[index]);
+      const name = path === state.selected ? label(names, index) : link(path, label(names, index));
+      const place = isQueue && element("span", "badge plain", formatCount(index + 1));
+      return [element("div", "place", place, twoLines(name, ageOf(stat))), ...describe(stat)];
     });
     return [
-      title(names.length, isQueue),
+      title(group),
       table(["Znode", "Session", owners.value ? "Client" : ""], cells),
       Boolean(owners.error) && element("p", "note", sentence(owners.error)),
     ];
   });
-  // Most children have no owners, so the first one's row is enough until one of them has.
-  return entries.length === 0 ? paths.slice(0, 1) : paths;
 }

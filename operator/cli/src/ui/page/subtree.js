@@ -5,7 +5,7 @@ import { call } from "./calls.js";
 import { button, byId, download, element, formatBytes, formatCount, formatZnodes } from "./dom.js";
 import { printable, sentence, table } from "./dom.js";
 import { nameOf, parentOf, rows, state } from "./model.js";
-import { briefPath, link } from "./names.js";
+import { briefPath, distinctNames, link } from "./names.js";
 
 // A search stops here. `zab find` prints any number.
 const FOUND_MAX = 1000;
@@ -40,8 +40,13 @@ async function run(id, root, work) {
 }
 
 /** @param {number} count */
-const skippedNote = (count) =>
-  count ? ` ${formatZnodes(count)} could not be read completely. The terminal lists them.` : "";
+function skippedNote(count) {
+  if (count === 0) return "";
+  return ` At least ${formatZnodes(count)} could not be read completely. The terminal says which.`;
+}
+
+/** Drops the white space that comes with pasted text. @param {string} text */
+const trim = (text) => text.trim() || text;
 
 const form = /** @type {HTMLFormElement} */ (byId("search"));
 
@@ -52,23 +57,33 @@ form.regex.onchange = () => {
 form.onsubmit = (event) => {
   event.preventDefault();
   const { root, pattern, data, regex, ephemeral } = form;
-  const path = root.value.replace(/(.)\/$/, "$1");
+  // A real name can end with a space too.
+  const path = rows.get(root.value)?.stat ? root.value : trim(root.value).replace(/(.)\/$/, "$1");
   const [isRegex, isEphemeral] = [regex.checked, ephemeral.checked];
-  const request = { name: pattern.value, data: data.value, isRegex, isEphemeral };
+  const name = isRegex ? pattern.value : trim(pattern.value);
+  const request = { name, data: data.value, isRegex, isEphemeral };
   const list = byId("found");
   list.replaceChildren();
   run("search-job", path, async (signal, advance) => {
+    /** @type {Map<string, HTMLElement>} */
+    const results = new Map();
     /** @param {import("./calls.js").Part} part */
     const onPart = ({ visited, found = [] }) => {
       advance(visited);
       for (const it of found.slice(0, FOUND_MAX - list.childElementCount)) {
         const result = list.appendChild(link(it));
         result.append(element("span", "note", briefPath(parentOf(it))));
+        results.set(it, result);
       }
       if (list.childElementCount < FOUND_MAX) return;
       running.get("search-job")?.abort(`stopped at ${formatCount(FOUND_MAX)} matches`);
     };
-    const { skipped } = await call("search", path, request, { signal, onPart });
+    const { skipped } = await call("search", path, request, { signal, onPart }).finally(() => {
+      const names = distinctNames([...results.keys()]);
+      [...results.values()].forEach((result, index) => {
+        result.firstChild?.replaceWith(names[index]);
+      });
+    });
     return `Found ${formatZnodes(list.childElementCount)}.${skippedNote(skipped)}`;
   });
 };
@@ -78,13 +93,15 @@ byId("measure").onclick = () => {
   run("measure-job", root, async (signal, advance) => {
     const result = await call("measure", root, {}, { signal, onPart: (it) => advance(it.visited) });
     const [total, ...children] = result.sizes;
-    const largest = children.map(({ path, znodes, bytes }) => [
-      link(path),
-      element("progress", { max: total.bytes || 1, value: bytes }),
+    const names = distinctNames(children.map((it) => it.path));
+    const largest = children.map(({ path, znodes, bytes, memory }, index) => [
+      link(path, names[index]),
+      element("progress", { max: total.memory, value: memory }),
       formatCount(znodes),
       formatBytes(bytes),
     ]);
-    byId("largest").replaceChildren(table(["Largest children", "", "Znodes", "Data"], largest));
+    const titles = ["Largest children", "Share of the memory", "Znodes", "Data"];
+    byId("largest").replaceChildren(table(titles, largest));
     const summary = `${formatBytes(total.bytes)} in ${formatZnodes(total.znodes)}.`;
     return summary + skippedNote(result.skipped);
   });
@@ -106,9 +123,11 @@ export function exportSubtree(root) {
       parts.push(text);
       advance(visited);
     };
-    const { znodes, skipped } = await call("export", root, {}, { signal, onPart });
+    const { znodes, ephemerals, skipped } = await call("export", root, {}, { signal, onPart });
     const name = `${root === "/" ? "root" : nameOf(root)}.jsonl`;
     download(name, parts, "application/jsonl");
-    return `Exported ${formatZnodes(znodes)} to ${printable(name)}.${skippedNote(skipped)}`;
+    const omitted = ephemerals ? ` Left out as ephemeral: ${formatZnodes(ephemerals)}.` : "";
+    const summary = `Exported ${formatZnodes(znodes)} to ${printable(name)}.`;
+    return summary + omitted + skippedNote(skipped);
   });
 }

@@ -94,7 +94,10 @@ function scrollToSelection() {
 /** Returns the name, and the digits that must stay in view. `width` is the space for them. */
 function label(/** @type {Line} */ { path, siblings, index = 0 }, /** @type {number} */ width) {
   const parts = readable(nameOf(path)).split(BEFORE_LAST_DIGITS);
-  if (parts.length > 1 || !siblings) return parts;
+  if (!siblings) return parts;
+  // The digits can also be a time that several names share.
+  const isShared = [index - 1, index + 1].some((it) => siblings[it]?.endsWith(path.slice(-4)));
+  if (parts.length > 1 && !isShared) return parts;
   return [distinguish(siblings, index, width / CHARACTER_PX)];
 }
 
@@ -236,7 +239,7 @@ tree.onkeydown = (event) => {
 filter.oninput = () => {
   const path = filtered();
   // No name contains a slash.
-  filters.set(path, filter.value.startsWith("/") ? "" : filter.value);
+  filters.set(path, filter.value.startsWith("/") ? "" : filter.value.trim());
   state.layout++;
   updateLayout();
   tree.scrollTop = Math.min(tree.scrollTop, indexOf(path) * LINE_PX);

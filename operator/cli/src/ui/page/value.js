@@ -4,6 +4,7 @@ import { element, hex, printable } from "./dom.js";
 
 // Longer JSON gets no colors, which need an element for each token.
 const COLORED_CHARACTERS_MAX = 200_000;
+const LINE_END = /\r\n|\r|\n/g;
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
 /** @param {string} base64 */
@@ -83,20 +84,21 @@ export function fromHex(text) {
 
 /**
  * A text area turns every line end into a line feed. This gives each unchanged line its own end
- * back, and any other line the first one.
+ * back, and any other line the end of the line that was in its place.
  * @type {(edited: string, original: string) => string}
  */
 export function restoreLineEnds(edited, original) {
-  /** @type {Map<string, string[]>} */
-  const ends = new Map();
-  const parts = original.split(/(\r\n|\r|\n)/);
-  for (let index = parts.length - 3; index >= 0; index -= 2) {
-    const known = ends.get(parts[index]) ?? [];
-    known.push(parts[index + 1]);
-    ends.set(parts[index], known);
-  }
+  const ends = original.match(LINE_END) ?? [];
+  const before = original.split(LINE_END);
   const lines = edited.split("\n");
-  const last = lines.pop();
-  const restored = lines.map((line) => line + (ends.get(line)?.pop() ?? parts[1] ?? "\n"));
-  return restored.join("") + last;
+  // Equal lines, such as empty ones, are told apart by their distance from the start or the end.
+  const added = lines.length - before.length;
+  const lastChange = lines.findLastIndex((line, index) => line !== before[index - added]);
+  const places = Map.groupBy([...before.keys()].reverse(), (index) => before[index]);
+  let place = -1;
+  const restored = lines.slice(0, -1).map((line, index) => {
+    place = index > lastChange ? index - added : (places.get(line)?.pop() ?? place + 1);
+    return line + (ends[place] ?? ends.at(-1) ?? "\n");
+  });
+  return restored.join("") + lines.at(-1);
 }
