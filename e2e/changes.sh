@@ -23,7 +23,7 @@ paths_of() { # STAGE
     simulator) echo "$server_core server/relay server/sim server/testkit" ;;
     histories) echo "operator/crd operator/planner server/api server/driver" ;;
     chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar e2e/check-install e2e/demo *Dockerfile docs/examples docs/monitoring.md docs/runbooks" ;;
-    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/restore* operator/cli/src/data operator/cli/src/diff* operator/cli/src/ui* docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
+    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/restore* operator/cli/src/data operator/cli/src/diff* operator/cli/src/ui* operator/cli/src/kubernetes/forward.rs docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
     previous_zookeeper) echo "$server_core server/src $harness e2e/tests/interop/*java_ensemble* e2e/tests/interop/*migration*" ;;
     fuzzy_snapshots) echo "server/jute server/tree server/store server/backup server/src/server operator/cli/src/diff* operator/cli/src/restore* $harness e2e/tests/interop/moving/fuzzy*" ;;
     busy_zookeeper) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/moving" ;;
