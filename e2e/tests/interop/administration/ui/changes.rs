@@ -150,7 +150,8 @@ fn check_changing_leaf(page: &mut Page) -> Result<()> {
 
 fn check_running_writes(page: &mut Page) -> Result<()> {
     page.browser.evaluate(
-        "{ const send = fetch; window.fetch = async (...all) => (await window.held, send(...all)) }",
+        "{ const send = fetch; \
+         window.fetch = async (...all) => (await window.held, send(...all)) }",
     )?;
     let submit_slowly = |page: &mut Page, verb: &str| {
         page.browser.evaluate("void (window.held = new Promise(it => { window.release = it }))")?;
