@@ -304,7 +304,11 @@ impl Ensemble {
         self.launch(id, &Program::of(self.kind(id))?, &String::from_iter(lines))
     }
 
-    fn launch(&mut self, id: u8, program: &Program, member_list: &str) -> Result<()> {
+    /// Like [`start_program`](Self::start_program), with these `server.N=…` lines.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn launch(&mut self, id: u8, program: &Program, member_list: &str) -> Result<()> {
         let member = self.member(id);
         let setup = Setup {
             directory: &member.directory,

@@ -14,7 +14,7 @@ use jute::election::Hello;
 use jute::{Decode as _, Encode as _};
 use testkit::background::Background;
 pub use testkit::forwarder::Link;
-use testkit::forwarder::{Forwarder, Handling, Switch};
+use testkit::forwarder::{Filter, Forwarder, Handling, Switch};
 
 use crate::scratch::free_port;
 
@@ -23,7 +23,7 @@ use crate::scratch::free_port;
 /// A learner may connect before its leader listens. Without a forwarder, the connection is refused
 /// and the learner retries. If a forwarder accepts the connection and then closes it, an Apache
 /// ZooKeeper learner gives up instead, and its leader waits for it until `initLimit` expires.
-const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The links between all members of an ensemble.
 #[derive(Debug)]
@@ -58,7 +58,9 @@ impl Links {
             forwarder(quorum, members[&to].0, LEADER_CONNECT_TIMEOUT).start(&background)?;
             let back = ports[&(to, from)].1;
             forwarder(election, members[&to].1, Duration::ZERO)
-                .start_with(&background, move |_| rewrite_handshake(back))?;
+                .start_with(&background, move |_| {
+                    Handling::FilterOutbound(rewrite_handshake(back))
+                })?;
         }
         Ok(Self { _background: background, switches, ports })
     }
@@ -98,10 +100,11 @@ impl Links {
 }
 
 /// Replaces the callback address in an election handshake with the loopback port `back`.
-fn rewrite_handshake(back: u16) -> Handling {
+#[must_use]
+pub fn rewrite_handshake(back: u16) -> Filter {
     const HEAD_LEN: usize = 8 + 8 + 4;
     let mut incomplete = Some(Vec::new());
-    Handling::FilterOutbound(Box::new(move |bytes| {
+    Box::new(move |bytes| {
         let Some(received) = &mut incomplete else { return true };
         received.append(bytes);
         let Some(&[.., a, b, c, d]) = received.first_chunk::<HEAD_LEN>() else { return true };
@@ -114,7 +117,7 @@ fn rewrite_handshake(back: u16) -> Handling {
             incomplete = None;
         }
         true
-    }))
+    })
 }
 
 #[cfg(test)]

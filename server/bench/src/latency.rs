@@ -1,7 +1,12 @@
 //! Latency histograms and their summary statistics.
 
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
+
+use crate::statistics::median;
 
 /// The resolution of the histogram, in ns.
 const SHORTEST_NS: u64 = 1_000;
@@ -11,6 +16,19 @@ const LONGEST_NS: u64 = 120_000_000_000;
 
 /// The number of significant decimal digits of a recorded latency.
 const PRECISION_DIGITS: u8 = 3;
+
+/// The fewest samples of [`median_ms`]. Two outliers then do not change the result.
+const SAMPLES_MIN: usize = 5;
+
+/// Calls `sample` again and again for `duration`, and returns the median of its results in ms.
+pub fn median_ms(duration: Duration, mut sample: impl FnMut() -> Result<Duration>) -> Result<f64> {
+    let start = Instant::now();
+    let mut samples_ms = Vec::new();
+    while samples_ms.len() < SAMPLES_MIN || start.elapsed() < duration {
+        samples_ms.push(sample()?.as_secs_f64() * 1e3);
+    }
+    Ok(median(&samples_ms))
+}
 
 /// A histogram of latencies.
 #[derive(Clone, Debug)]

@@ -8,6 +8,7 @@
 //! - [`load`] runs one [`workload::Workload`] and returns a [`report::Outcome`].
 //! - [`stub`] is a server that does no work, for measuring the limit of the machine.
 //! - [`watchers`] holds many sessions with watches through restarts.
+//! - [`delay`] delays the traffic between servers, as a link between zones does.
 //! - [`compare`] compares the throughput of zab-server and Apache ZooKeeper.
 //! - [`parts`] has the other measurements, such as failover, memory and restart.
 //! - [`suite`] runs them all, and [`page`] renders their [`results`] as `docs/benchmarks.md`.
@@ -18,8 +19,9 @@
 #![cfg(target_os = "linux")]
 
 pub mod cpu;
-pub mod latency;
 pub mod statistics;
+
+pub mod latency;
 
 pub mod workload;
 
@@ -37,6 +39,8 @@ mod session;
 pub mod load;
 pub mod stub;
 pub mod watchers;
+
+pub mod delay;
 
 pub mod process;
 

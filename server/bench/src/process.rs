@@ -1,4 +1,4 @@
-//! Starts the servers under test on loopback: one or three of zab-server or Apache ZooKeeper.
+//! Starts the servers under test on loopback: zab-server or Apache ZooKeeper.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use e2e::local::server::{Program, Server};
 use e2e::scratch::free_port;
 use testkit::raw_client::RawClient;
 
+use crate::delay::Network;
 use crate::load::Target;
 use crate::secure::{self, SecurePorts};
 
@@ -114,12 +115,15 @@ pub struct Options {
     pub lines: String,
     /// Whether the servers get [`SHORT_TIMERS`].
     pub has_short_timers: bool,
+    /// Whether the servers connect to each other through a [`Network`].
+    pub has_network: bool,
 }
 
 /// Running servers. Dropping this kills them.
 #[derive(Debug)]
 pub struct Servers {
     pub(crate) ensemble: Ensemble,
+    pub(crate) network: Option<Network>,
     secure: Option<SecurePorts>,
 }
 
@@ -156,7 +160,14 @@ impl Servers {
             }));
             secure = Some(SecurePorts { servers, config });
         }
-        ensemble.ids().try_for_each(|id| ensemble.start_program(id, &program))?;
+        let network = options.has_network.then(|| Network::start(&ensemble)).transpose()?;
+        for id in ensemble.ids() {
+            let member_list = match &network {
+                Some(network) => network.member_list(&ensemble, id),
+                None => ensemble.member_list(id),
+            };
+            ensemble.launch(id, &program, &member_list)?;
+        }
         for id in ensemble.ids() {
             let server = ensemble.running_mut(id)?;
             let address = server.client_address();
@@ -165,7 +176,7 @@ impl Servers {
                 client.and_then(RawClient::close).is_ok()
             })?;
         }
-        Ok(Self { ensemble, secure })
+        Ok(Self { ensemble, network, secure })
     }
 
     /// Returns the servers as the target of a load whose writes are read back.
@@ -176,7 +187,7 @@ impl Servers {
             secure: self.secure.clone(),
             processes: self.members().into_iter().map(Server::process_id).collect(),
             read_back: true,
-            prints_each_second: false,
+            ..Target::default()
         }
     }
 
