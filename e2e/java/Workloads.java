@@ -13,6 +13,7 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryOneTime;
 import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.Op;
 import org.apache.zookeeper.ZooDefs;
 import org.apache.zookeeper.ZooKeeper;
 
@@ -54,11 +55,7 @@ public class Workloads {
         int warmUpRounds = Integer.parseInt(arguments[2]);
         int rounds = Integer.parseInt(arguments[3]);
         int lockRounds = Integer.parseInt(arguments[4]);
-        List<Server> servers = new ArrayList<>();
-        for (int index = 5; index < arguments.length; index += 2) {
-            ProcessHandle process = ProcessHandle.of(Long.parseLong(arguments[index + 1])).orElseThrow();
-            servers.add(new Server(process, workloads(arguments[index])));
-        }
+        List<Server> servers = servers(arguments, 5);
         for (int round = -warmUpRounds; round < lockRounds; round++) {
             for (String name : servers.get(0).workloads().keySet()) {
                 if (round >= rounds && !name.equals(LOCK)) {
@@ -66,7 +63,7 @@ public class Workloads {
                 }
                 for (Server server : servers) {
                     long durationMs = round < 0 ? warmUpMs : measuredMs;
-                    String result = run(name, server.workloads().get(name), server.process(), durationMs);
+                    String result = run(name, server, durationMs);
                     if (round >= 0) {
                         System.out.println(result);
                     }
@@ -76,23 +73,40 @@ public class Workloads {
         System.exit(0);
     }
 
-    /** Connects to a server, and returns its workloads by name. */
-    static Map<String, Workload> workloads(String connectString) throws Exception {
-        List<ZooKeeper> sessions = new ArrayList<>();
-        for (int number = 0; number < THREADS; number++) {
-            CountDownLatch connected = new CountDownLatch(1);
-            sessions.add(new ZooKeeper(connectString, 30_000, event -> connected.countDown()));
-            connected.await();
+    /** Connects to the servers that the arguments name, from the index `first` on. */
+    static List<Server> servers(String[] arguments, int first) throws Exception {
+        List<Server> servers = new ArrayList<>();
+        for (int index = first; index < arguments.length; index += 2) {
+            ProcessHandle process = ProcessHandle.of(Long.parseLong(arguments[index + 1])).orElseThrow();
+            servers.add(new Server(process, workloads(arguments[index].split(","))));
+        }
+        return servers;
+    }
+
+    static ZooKeeper connect(String address) throws Exception {
+        CountDownLatch connected = new CountDownLatch(1);
+        ZooKeeper session = new ZooKeeper(address, 30_000, event -> connected.countDown());
+        connected.await();
+        return session;
+    }
+
+    /** Spreads the sessions evenly over the addresses, and returns their workloads by name. */
+    static Map<String, Workload> workloads(String[] addresses) throws Exception {
+        ZooKeeper first = connect(addresses[0]);
+        Arrays.setAll(PATHS, key -> "/java-" + key);
+        first.multi(Arrays.stream(PATHS)
+            .map(path -> Op.create(path, VALUE, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT)).toList());
+        // These sessions begin after the creates, so their servers have all znodes.
+        List<ZooKeeper> sessions = new ArrayList<>(List.of(first));
+        for (int number = 1; number < THREADS; number++) {
+            sessions.add(connect(addresses[number % addresses.length]));
         }
         List<InterProcessMutex> locks = new ArrayList<>();
         for (int number = 0; number < LOCK_SESSIONS; number++) {
-            CuratorFramework curator = CuratorFrameworkFactory.newClient(connectString, new RetryOneTime(100));
+            String address = addresses[number % addresses.length];
+            CuratorFramework curator = CuratorFrameworkFactory.newClient(address, new RetryOneTime(100));
             curator.start();
             locks.add(new InterProcessMutex(curator, "/lock"));
-        }
-        ZooKeeper first = sessions.get(0);
-        for (int key = 0; key < PATHS.length; key++) {
-            PATHS[key] = first.create("/java-" + key, VALUE, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
         }
 
         Map<String, Workload> workloads = new LinkedHashMap<>();
@@ -112,19 +126,19 @@ public class Workloads {
         return workloads;
     }
 
-    static String run(String name, Workload workload, ProcessHandle server, long measuredMs) throws Exception {
+    static String run(String name, Server server, long measuredMs) throws Exception {
         isRunning = true;
-        CountDownLatch ended = workload.start();
+        CountDownLatch ended = server.workloads().get(name).start();
         Thread.sleep(measuredMs / 10);
         long clientNs = cpuNs(ProcessHandle.current());
-        long serverNs = cpuNs(server);
+        long serverNs = cpuNs(server.process());
         long start = System.nanoTime();
         operations.set(0);
         Thread.sleep(measuredMs);
         int count = operations.get();
         double elapsedNs = System.nanoTime() - start;
         clientNs = cpuNs(ProcessHandle.current()) - clientNs;
-        serverNs = cpuNs(server) - serverNs;
+        serverNs = cpuNs(server.process()) - serverNs;
         isRunning = false;
         ended.await();
         int kept = Math.min(count, latencies.length);

@@ -348,6 +348,7 @@ impl CompareOptions {
         let results: Results = serde_json::from_str(&results.to_json()?)?;
         if self.baseline.is_some() {
             eprint!("{}", page::change_from_baseline(&results.throughput));
+            eprint!("{}", page::zones_beside_baseline(&results));
         }
         write_page(&results, self.output.as_deref())
     }
@@ -500,6 +501,7 @@ impl TargetOptions {
             processes: self.processes,
             read_back: !self.no_read_back,
             prints_each_second: self.each_second,
+            is_keeper: false,
         })
     }
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cpu;
-use crate::load;
+use crate::load::{self, Target};
 use crate::process::{Kind, Options, Servers, Transport, delete_directory};
 use crate::report::Outcome;
 use crate::workload::Operation;
@@ -102,6 +102,29 @@ impl Comparison {
         Ok(results)
     }
 
+    /// Runs `rows` on servers that are running already, and need no warm-up. Each has its name.
+    #[must_use]
+    pub fn run_on(
+        &self,
+        title: &str,
+        targets: &[(&'static str, Target)],
+        rows: Vec<Row>,
+    ) -> Vec<RowResult> {
+        let contenders = Vec::from_iter(targets.iter().map(|(name, target)| Contender {
+            name,
+            is_java: false,
+            target: Ok(target.clone()),
+            has_keys: std::cell::Cell::new(false),
+        }));
+        let mut repeats_left = REPEATS_MAX;
+        let rows = rows.into_iter().filter(|row| self.is_wanted(row));
+        rows.map(|row| self.row(title, &row, &contenders, &mut repeats_left)).collect()
+    }
+
+    fn is_wanted(&self, row: &Row) -> bool {
+        self.only.as_ref().is_none_or(|only| row.name.contains(only))
+    }
+
     /// Runs `rows` on `count` servers of each kind. Their data is deleted unless a run failed.
     fn table(
         &self,
@@ -111,12 +134,13 @@ impl Comparison {
         mut rows: Vec<Row>,
         repeats_left: &mut usize,
     ) -> Result<Vec<RowResult>> {
-        rows.retain(|row| self.only.as_ref().is_none_or(|only| row.name.contains(only)));
+        rows.retain(|row| self.is_wanted(row));
         if kinds.is_empty() || rows.is_empty() {
             return Ok(Vec::new());
         }
         let title = if count == 1 { "one server" } else { "three servers" };
         let directory = self.directory.join("throughput");
+        let mut running = Vec::new();
         let mut contenders = Vec::new();
         for kind in kinds {
             eprintln!("{title}: starting {}", kind.name());
@@ -125,20 +149,23 @@ impl Comparison {
             if let Err(error) = &servers {
                 eprintln!("{title}: failed to start {}: {error:#}", kind.name());
             }
+            let target = servers.as_ref().map(Servers::target);
             contenders.push(Contender {
-                kind,
-                servers: servers.map_err(|error| format!("failed to start: {error:#}")),
+                name: kind.name(),
+                is_java: kind.is_java(),
+                target: target.map_err(|error| format!("failed to start: {error:#}")),
                 has_keys: std::cell::Cell::new(false),
             });
+            running.extend(servers);
         }
-        for contender in contenders.iter().filter(|one| one.kind.is_java()) {
-            eprintln!("{title}: warming up {}", contender.kind.name());
+        for contender in contenders.iter().filter(|one| one.is_java) {
+            eprintln!("{title}: warming up {}", contender.name);
             contender.warm_up(&plan::warm_up(), self.java_warm_up);
         }
         let results =
             Vec::from_iter(rows.iter().map(|row| self.row(title, row, &contenders, repeats_left)));
-        drop(contenders);
-        if results.iter().flat_map(|row| &row.cells).all(|cell| cell.failure.is_none()) {
+        drop(running);
+        if !results.iter().any(RowResult::has_failure) {
             delete_directory(&directory)?;
         }
         Ok(results)
@@ -150,7 +177,7 @@ impl Comparison {
         &self,
         title: &str,
         row: &Row,
-        contenders: &[Contender<'_>],
+        contenders: &[Contender],
         repeats_left: &mut usize,
     ) -> RowResult {
         let mut result = RowResult {
@@ -166,7 +193,7 @@ impl Comparison {
         for round in 1..=rounds {
             for (contender, cell) in contenders.iter().zip(&mut result.cells) {
                 let has_lost = java.as_ref().is_some_and(|best| *best != cell.contender);
-                if cell.failure.is_some() || (contender.kind.is_java() && has_lost) {
+                if cell.failure.is_some() || (contender.is_java && has_lost) {
                     continue;
                 }
                 let run = self.run_undisturbed(contender, row, repeats_left);
@@ -195,7 +222,7 @@ impl Comparison {
 
     fn run_undisturbed(
         &self,
-        contender: &Contender<'_>,
+        contender: &Contender,
         row: &Row,
         repeats_left: &mut usize,
     ) -> Result<Run, String> {
@@ -214,19 +241,20 @@ impl Comparison {
     }
 }
 
-struct Contender<'a> {
-    kind: &'a Kind,
-    servers: Result<Servers, String>,
+struct Contender {
+    name: &'static str,
+    is_java: bool,
+    target: Result<Target, String>,
     /// Most rows use the same keys. Resetting them would take Apache ZooKeeper longer than a run.
     has_keys: std::cell::Cell<bool>,
 }
 
-impl Contender<'_> {
+impl Contender {
     fn cell(&self) -> Cell {
         Cell {
-            contender: self.kind.name().to_owned(),
+            contender: self.name.to_owned(),
             runs: Vec::new(),
-            failure: self.servers.as_ref().err().cloned(),
+            failure: self.target.as_ref().err().cloned(),
         }
     }
 
@@ -236,23 +264,22 @@ impl Contender<'_> {
         if !row.has_usual_keys() {
             self.has_keys.set(false);
         }
-        if self.kind.is_java() && plan::applications().iter().any(|other| other.name == row.name) {
+        if self.is_java && plan::applications().iter().any(|other| other.name == row.name) {
             self.warm_up(row, warm_up);
         }
     }
 
     fn warm_up(&self, row: &Row, duration: Duration) {
-        if let Ok(servers) = &self.servers {
+        if let Ok(target) = &self.target {
             // A failure here will recur in the measured run, which reports it.
-            let _ =
-                cpu::with_compilers_here(&servers.target().processes, || self.run(row, duration));
+            let _ = cpu::with_compilers_here(&target.processes, || self.run(row, duration));
         }
     }
 
     fn run(&self, row: &Row, measured: Duration) -> Result<Outcome, String> {
-        let servers = self.servers.as_ref().map_err(Clone::clone)?;
+        let target = self.target.as_ref().map_err(Clone::clone)?;
         let run = if self.has_keys.get() { load::run_on_existing_keys } else { load::run };
-        let outcome = run(&row.workload(measured), &servers.target());
+        let outcome = run(&row.workload(measured), target);
         let mut outcome = outcome.map_err(|error| format!("{error:#}"))?;
         let reads = outcome.kinds.iter().find(|kind| kind.operation == Operation::Get);
         if let Some(reads) = reads.filter(|_| row.name == plan::READERS_ROW) {

@@ -30,6 +30,8 @@ pub struct Target {
     pub read_back: bool,
     /// Whether to print the rate and latency of each second to standard error.
     pub prints_each_second: bool,
+    /// Whether the servers are ClickHouse Keeper, which pipelines only the sessions that ask.
+    pub is_keeper: bool,
 }
 
 /// Creates the znodes, runs the load, verifies the writes, and deletes the znodes that the load
@@ -64,6 +66,9 @@ pub fn run_until(
     prepare::sync(&target.servers)?;
 
     let mut driver = Driver::connect(workload, &target.servers, target.secure.as_ref(), &requests)?;
+    if target.is_keeper {
+        driver.enable_keeper_pipelining()?;
+    }
     if target.prints_each_second {
         driver.tally.print_seconds_after(workload.warm_up);
     }

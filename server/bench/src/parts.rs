@@ -10,6 +10,7 @@ pub mod etcd;
 pub mod fan_out;
 pub mod find;
 pub mod join;
+pub mod keeper;
 pub mod limit;
 pub mod memory;
 pub mod proxy;
@@ -20,3 +21,5 @@ pub mod restart;
 pub mod failover;
 pub mod java_client;
 pub mod large_tree;
+
+pub mod zones;

@@ -9,7 +9,7 @@ use jute::request::{DeleteRequest, PathRequest, SetDataRequest};
 use jute::response::GetDataResponse;
 use jute::{ErrorCode, OpCode};
 use serde::{Deserialize, Serialize};
-use testkit::raw_client::{RawClient, Response, error_name};
+use testkit::raw_client::{Encoded, RawClient, Response, error_name};
 
 use crate::ledger::{KeyWrite, Ledger};
 use crate::namespace::{ROOT, created_path, directories, key_path, multi_children};
@@ -84,7 +84,7 @@ pub fn create_keys(address: SocketAddr, workload: &Workload, requests: &Requests
             tolerate(ErrorCode::NodeExists, response, "create", "the child of a key").map(drop)
         })?;
     }
-    client.close()
+    close(client)
 }
 
 /// Waits until every server has applied all acknowledged writes.
@@ -92,7 +92,7 @@ pub fn sync(addresses: &[SocketAddr]) -> Result<()> {
     for &address in addresses {
         let mut client = RawClient::connect(address, TIMEOUT_MS)?;
         sync_one(&mut client, address)?;
-        client.close()?;
+        close(client)?;
     }
     Ok(())
 }
@@ -136,7 +136,7 @@ pub fn read_back(
             verification.check(&created_path(run, created[index]), mismatch);
             Ok(())
         })?;
-        client.close()?;
+        close(client)?;
     }
     Ok(verification)
 }
@@ -156,7 +156,13 @@ pub fn delete_created(address: SocketAddr, run: u32, ledger: &Ledger) -> Result<
         tolerate(ErrorCode::NoNode, response, "delete", "a created znode")?;
         Ok(())
     })?;
-    client.close()
+    close(client)
+}
+
+/// Closes a session. ClickHouse Keeper closes the connection instead of responding.
+fn close(mut client: RawClient) -> Result<()> {
+    client.send(OpCode::CloseSession, &Encoded([]))?;
+    client.receive_reply().map(drop)
 }
 
 /// Returns the body of a successful response, or `None` if it failed with the `tolerated` error.

@@ -7,17 +7,19 @@ use e2e::machine::Machine;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::compare::results::Throughput;
+use crate::compare::results::{RowResult, Throughput};
 use crate::parts::etcd::Etcd;
 use crate::parts::failover::{Fault, Trial};
 use crate::parts::fan_out::FanOut;
 use crate::parts::java_client::ClientRun;
 use crate::parts::join::Join;
+use crate::parts::keeper::Keeper;
 use crate::parts::large_tree::LargeTree;
 use crate::parts::limit::Limit;
 use crate::parts::memory::{Growth, Item};
 use crate::parts::reconnect::Reconnect;
 use crate::parts::restart::Restarts;
+use crate::parts::zones::{Layout, Setting};
 use crate::parts::{find, proxy};
 
 /// A part of the benchmark that can run alone.
@@ -28,6 +30,10 @@ use crate::parts::{find, proxy};
 pub enum Part {
     /// Throughput, latency and CPU time per operation.
     Throughput,
+    /// The throughput rows for one server, beside ClickHouse Keeper.
+    Keeper,
+    /// Latency and throughput with a delay between the voters.
+    Zones,
     /// The hardware's limit: a stub server, in turn with zab-server.
     Limit,
     /// Workloads through Apache ZooKeeper's Java client and Curator.
@@ -56,8 +62,10 @@ pub enum Part {
 
 impl Part {
     /// The parts that run by default. The figures of `Find` are in the page's "Other measurements".
-    pub const DEFAULT: [Self; 12] = [
+    pub const DEFAULT: [Self; 14] = [
         Self::Throughput,
+        Self::Keeper,
+        Self::Zones,
         Self::Limit,
         Self::JavaClient,
         Self::Reconnect,
@@ -120,13 +128,16 @@ pub struct Results {
     pub java_client: ByServer<Vec<ClientRun>>,
     pub join: ByServer<Vec<Join>>,
     pub large_tree: ByServer<Vec<LargeTree>>,
+    pub zones: BTreeMap<Layout, Vec<Setting>>,
+    pub keeper: Option<Keeper>,
 }
 
 impl Results {
     /// Whether any measurement failed.
     #[must_use]
     pub fn has_failure(&self) -> bool {
-        self.throughput.has_failure() || self.missing.values().any(|missing| missing.is_failure)
+        let mut rows = self.throughput.rows().chain(self.keeper.iter().flat_map(|it| &it.rows));
+        rows.any(RowResult::has_failure) || self.missing.values().any(|missing| missing.is_failure)
     }
 
     /// Returns compact JSON, with one line for each field so that a diff shows which parts ran.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use jute::multi::MultiHeader;
-use jute::request::xid;
-use jute::{Decode as _, OpCode, Reader, frame};
+use jute::request::{RequestHeader, xid};
+use jute::{Decode as _, Encode as _, OpCode, Reader, frame};
 use testkit::raw_client::{REPLY_LIMIT, RawClient, SOCKET_TIMEOUT, open_socket};
 use tls::rustls::{ClientConfig, ClientConnection};
 
@@ -19,6 +19,9 @@ use crate::secure;
 
 /// The requested session timeout, in ms.
 const TIMEOUT_MS: i32 = 30_000;
+
+/// The opcode with which ClickHouse turns on Keeper's `PIPELINED_REQUESTS` for its session.
+const ENABLE_PIPELINING: i32 = 509;
 
 /// How long to wait for the server when closing a session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -188,6 +191,17 @@ impl Session {
             last_sent_ns: 0,
             link: Link::Up,
         })
+    }
+
+    /// Asks ClickHouse Keeper to work on several requests of this session at once. No request may
+    /// be in flight, and the session must not use TLS.
+    pub(crate) fn enable_keeper_pipelining(&self) -> Result<()> {
+        let header = RequestHeader { xid: 1, op: ENABLE_PIPELINING };
+        self.socket.set_nonblocking(false)?;
+        let mut client = RawClient::new(&self.socket);
+        client.send_frames(&[header.to_bytes()]);
+        client.receive(header.xid)?.expect_ok(|| "enable pipelined requests".to_owned())?;
+        Ok(self.socket.set_nonblocking(true)?)
     }
 
     /// Appends a request to the output buffer.

@@ -14,8 +14,9 @@ use crate::compare::Comparison;
 use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
 use crate::parts::tool::Unavailable;
+use crate::parts::zones::{self, Layout};
 use crate::parts::{
-    etcd, fan_out, find, java_client, join, large_tree, limit, proxy, reconnect, restart,
+    etcd, fan_out, find, java_client, join, keeper, large_tree, limit, proxy, reconnect, restart,
 };
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
@@ -35,6 +36,12 @@ pub struct Sizes {
         default_value = "stopped,killed,hung,freezes,killed-behind-proxy,hung-behind-proxy"
     )]
     faults: Vec<Fault>,
+    /// Comma-separated numbers of voters across zones.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "three,five")]
+    layouts: Vec<Layout>,
+    /// Comma-separated round trips between the zones, in ms.
+    #[arg(long, value_delimiter = ',', default_value = "1,2,30")]
+    round_trips: Vec<u32>,
     /// Number of znodes for memory, restart, join and find. 0 skips those measurements.
     #[arg(long, default_value_t = 1_000_000)]
     znodes: u32,
@@ -143,6 +150,13 @@ impl Suite {
                 let measured = record("Throughput", self.comparison.run(), missing);
                 measured.into_iter().for_each(|rows| results.throughput.merge(rows));
             }
+            Part::Keeper => {
+                // No JVM takes part, so shorter runs are enough.
+                let comparison = Comparison { measured: measured / 2, ..self.comparison.clone() };
+                let rows = self.in_directory("Keeper", |path| keeper::measure(&comparison, path));
+                results.keeper = record("Keeper", rows, missing);
+            }
+            Part::Zones => self.zones(results),
             Part::Limit => {
                 // No JVM takes part, and only rates count, so shorter runs are enough.
                 let measure = |path: &Path| limit::measure(&zab, path, rounds, measured / 2);
@@ -185,6 +199,24 @@ impl Suite {
             Ok(trees)
         });
         record(name, created, missing);
+    }
+
+    fn zones(&self, results: &mut Results) {
+        let Comparison { rounds, measured, java_warm_up, .. } = self.comparison;
+        let plan = zones::Plan {
+            kinds: &self.tuned_kinds,
+            round_trips_ms: &self.sizes.round_trips,
+            rounds,
+            measured,
+            java_warm_up,
+        };
+        for &layout in &self.sizes.layouts {
+            results.zones.remove(&layout);
+            let name = format!("Zones with {}", layout.name());
+            let settings = self.in_directory(&name, |path| zones::measure(&plan, layout, path));
+            let settings = record(&name, settings, &mut results.missing);
+            results.zones.extend(settings.map(|settings| (layout, settings)));
+        }
     }
 
     fn reconnect(&self, results: &mut Results) {

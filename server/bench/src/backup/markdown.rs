@@ -53,7 +53,7 @@ pub fn section(results: &Results) -> String {
          | Figure | zab | Java |\n|---|---|---|\n| {} |\n\n{}{}",
         rows.join(" |\n| "),
         method(parameters),
-        losses.text("In this table"),
+        losses.text("In this table", "Apache ZooKeeper"),
     )
 }
 

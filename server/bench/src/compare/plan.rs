@@ -123,7 +123,18 @@ pub fn one_server(transport: Transport) -> Vec<Row> {
     if transport == Transport::Tls {
         return vec![Row::closed("TLS read", "get", 64, 16), Row::closed("TLS set", "set", 64, 16)];
     }
-    let mut rows = pipelined(64);
+    plaintext(64)
+}
+
+/// Returns the rows for one server beside ClickHouse Keeper. The Keeper of chdb accepts only 63
+/// clients.
+#[must_use]
+pub fn beside_keeper() -> Vec<Row> {
+    [plaintext(48), applications()].concat()
+}
+
+fn plaintext(pipelined_sessions: usize) -> Vec<Row> {
+    let mut rows = pipelined(pipelined_sessions);
     rows.extend([
         Row::closed("read", "get", 1, 1),
         Row::closed("set", "set", 16, 1),

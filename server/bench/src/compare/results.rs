@@ -53,8 +53,7 @@ impl Throughput {
     /// Whether any contender failed in any row.
     #[must_use]
     pub fn has_failure(&self) -> bool {
-        let mut cells = self.rows().flat_map(|row| &row.cells);
-        cells.any(|cell| cell.failure.is_some())
+        self.rows().any(RowResult::has_failure)
     }
 }
 
@@ -71,6 +70,14 @@ pub struct RowResult {
     /// The disk's own latency after each round, in the row that is compared with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bare_syncs: Vec<BareSync>,
+}
+
+impl RowResult {
+    /// Whether any contender failed.
+    #[must_use]
+    pub fn has_failure(&self) -> bool {
+        self.cells.iter().any(|cell| cell.failure.is_some())
+    }
 }
 
 /// The runs of one contender in one row.

@@ -7,6 +7,9 @@ use crate::statistics;
 /// The share of one CPU at which the load generator may have been the bottleneck.
 const GENERATOR_LIMIT: f64 = 0.95;
 
+/// The start of the names of Apache ZooKeeper's configurations.
+pub const JAVA: &str = "Java";
+
 /// The medians of a cell's runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Summary {
@@ -84,14 +87,20 @@ pub fn summary_of(row: &RowResult, contender: &str) -> Option<Summary> {
     Summary::of(row.cells.iter().find(|cell| cell.contender == contender)?)
 }
 
-/// Returns the name and summary of the better Apache ZooKeeper configuration. It has more runs than
-/// the other, or else the higher throughput, or at a fixed request rate the lower p99.
+/// Returns the name and summary of the better Apache ZooKeeper configuration.
 #[must_use]
 pub fn best_java(row: &RowResult) -> Option<(&str, Summary)> {
+    best_of(row, JAVA)
+}
+
+/// Returns the name and summary of the best configuration of `server`. It has more runs than the
+/// others, or else the highest throughput, or at a fixed request rate the lowest p99.
+#[must_use]
+pub fn best_of<'a>(row: &'a RowResult, server: &str) -> Option<(&'a str, Summary)> {
     let merit = |it: &Summary| if row.measures_rate { it.rate } else { -it.p99_us };
     row.cells
         .iter()
-        .filter(|cell| cell.contender.starts_with("Java"))
+        .filter(|cell| cell.contender.starts_with(server))
         .filter_map(|cell| Some((cell.contender.as_str(), Summary::of(cell)?)))
         .max_by(|(_, one), (_, other)| {
             one.runs.cmp(&other.runs).then(merit(one).total_cmp(&merit(other)))

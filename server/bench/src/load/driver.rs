@@ -99,6 +99,11 @@ impl<'a> Driver<'a> {
         })
     }
 
+    /// Turns on ClickHouse Keeper's pipelining for all sessions.
+    pub(super) fn enable_keeper_pipelining(&self) -> Result<()> {
+        self.sessions.iter().try_for_each(Session::enable_keeper_pipelining)
+    }
+
     /// Runs all phases, and returns the duration and CPU use of the measurement. The
     /// measurement ends early when `is_done` returns true.
     pub(super) fn drive(

@@ -9,6 +9,7 @@ use crate::compare::summary::{Summary, best_java, summary_of};
 use crate::parts::failover::Trial;
 use crate::parts::java_client::ClientRun;
 use crate::parts::real_clients::{Library, Noticed};
+use crate::parts::zones::{Layout, Setting};
 use crate::results::{ByServer, Results};
 use crate::statistics::{median, range};
 
@@ -51,6 +52,15 @@ pub(super) fn client_runs(
         pair(results).map(|runs| Some(Vec::from_iter(runs?.iter().filter(|it| it.name == name))))
     };
     names.filter(|name| seen.insert(*name)).map(|name| (name, runs_of(name))).collect()
+}
+
+/// Returns the results across zones for a layout and a round trip.
+pub(super) fn zone_setting(
+    results: &Results,
+    layout: Layout,
+    round_trip_ms: u32,
+) -> Option<&Setting> {
+    results.zones.get(&layout)?.iter().find(|setting| setting.round_trip_ms == round_trip_ms)
 }
 
 /// Returns the median of `rates`, and their range.

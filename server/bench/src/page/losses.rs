@@ -1,11 +1,14 @@
-//! Finds the figures in which Apache ZooKeeper is ahead, so that the page can name them.
+//! Finds the figures in which Apache ZooKeeper or Keeper is ahead, so that the page can name them.
+
+use std::collections::BTreeMap;
 
 use super::cells::{client_runs, each, other_pauses_ms, pair, pauses_ms};
 use super::units::count;
 use crate::compare::results::RowResult;
-use crate::compare::summary::best_java;
+use crate::compare::summary::{JAVA, best_of};
 use crate::parts::failover::Trial;
 use crate::parts::java_client::ClientRun;
+use crate::parts::keeper::{self, Keeper};
 use crate::parts::real_clients::Library;
 use crate::parts::reconnect::Reconnect;
 use crate::report::Outcome;
@@ -15,7 +18,7 @@ use crate::statistics::{median, range};
 /// The name of a figure, and how to get its cost from a run. A lower cost is better.
 type Cost<T> = (&'static str, fn(&T) -> f64);
 
-/// The names of the figures in which Apache ZooKeeper has the better median.
+/// The names of the figures in which another server has the better median.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     /// Those in which each of its runs is better than each run of zab-server.
@@ -39,16 +42,15 @@ impl Losses {
         }
     }
 
-    /// Returns paragraphs that list the figures. `place` says where the figures are.
-    pub(crate) fn text(&self, place: &str) -> String {
+    /// Returns paragraphs that list the figures. `place` says where the figures are, and
+    /// `peer` is the other server.
+    pub(crate) fn text(&self, place: &str, peer: &str) -> String {
         let list = |names: &[String]| String::from_iter(names.iter().map(|it| format!("- {it}\n")));
         let mut text = if self.clear.is_empty() {
-            format!(
-                "\n{place}, Apache ZooKeeper is nowhere ahead by more than the spread of the runs.\n"
-            )
+            format!("\n{place}, {peer} is nowhere ahead by more than the spread of the runs.\n")
         } else {
             format!(
-                "\n{place}, Apache ZooKeeper is ahead by more than the spread in:\n\n{}",
+                "\n{place}, {peer} is ahead by more than the spread in:\n\n{}",
                 list(&self.clear)
             )
         };
@@ -72,16 +74,15 @@ impl Losses {
 pub(super) fn of(results: &Results) -> Losses {
     let mut losses = Losses::default();
     for row in &results.throughput.three {
-        throughput(&mut losses, row, "three-servers", &[]);
+        throughput(&mut losses, row, JAVA, "three-servers", &[]);
     }
     for row in &results.throughput.one {
-        throughput(&mut losses, row, "one-server", &[]);
+        throughput(&mut losses, row, JAVA, "one-server", &[]);
     }
     for row in &results.throughput.applications {
-        // Reads write only the server's own log lines.
-        let bytes = |it: &&Outcome| if it.writes() { it.disk_bytes_per_operation } else { 0.0 };
-        throughput(&mut losses, row, "requests-of-applications", &[("bytes to the disk", bytes)]);
+        throughput(&mut losses, row, JAVA, "requests-of-applications", &[disk_bytes()]);
     }
+    zones(&mut losses, results);
     failover(&mut losses, results);
     reconnect(&mut losses, &results.reconnect);
     for (item, growth) in &results.memory {
@@ -110,13 +111,52 @@ pub(super) fn of(results: &Results) -> Losses {
     losses
 }
 
+/// Returns the losses in the tables that show Keeper.
+pub(super) fn to_keeper(results: &Keeper) -> Losses {
+    let mut losses = Losses::default();
+    for row in &results.rows {
+        throughput(&mut losses, row, keeper::NAME, "clickhouse-keeper", &[disk_bytes()]);
+    }
+    losses
+}
+
+fn disk_bytes<'a>() -> Cost<&'a Outcome> {
+    // Reads write only the server's own log lines.
+    ("bytes to the disk", |it| if it.writes() { it.disk_bytes_per_operation } else { 0.0 })
+}
+
+/// Names a row once, with the round trips and layouts in which it is lost.
+fn zones(losses: &mut Losses, results: &Results) {
+    let mut by_measure = BTreeMap::<_, Losses>::new();
+    for (layout, settings) in &results.zones {
+        for setting in settings {
+            for (measure, by_server) in &setting.figures {
+                let sign = if measure.is_rate() { -1.0 } else { 1.0 };
+                let costs = |runs: &Vec<f64>| each(runs, |figure| sign * figure);
+                let [zab, java] = pair(by_server).map(|runs| runs.map(costs).unwrap_or_default());
+                let name = format!("{} at {} ms", layout.name(), setting.round_trip_ms);
+                by_measure.entry(measure).or_default().compare(name, &zab, &java);
+            }
+        }
+    }
+    for (measure, lost) in by_measure {
+        let line = |settings: Vec<String>| {
+            let line = format!("[{}](#across-zones): {}", measure.name(), settings.join(", "));
+            (!settings.is_empty()).then_some(line)
+        };
+        losses.clear.extend(line(lost.clear));
+        losses.within_spread.extend(line(lost.within_spread));
+    }
+}
+
 fn throughput<'a>(
     losses: &mut Losses,
     row: &'a RowResult,
+    peer: &str,
     anchor: &str,
     more_costs: &[Cost<&'a Outcome>],
 ) {
-    let Some((java, _)) = best_java(row) else { return };
+    let Some((other, _)) = best_of(row, peer) else { return };
     let outcomes = |server: &str| {
         let cells = row.cells.iter().filter(|cell| cell.contender == server);
         Vec::from_iter(cells.flat_map(|cell| &cell.runs).map(|run| &run.outcome))
@@ -131,7 +171,7 @@ fn throughput<'a>(
         costs.insert(0, ("rate", |it| -it.rate));
     }
     costs.extend(more_costs);
-    losses.compare_row(&row.name, anchor, [&outcomes("zab"), &outcomes(java)], &costs);
+    losses.compare_row(&row.name, anchor, [&outcomes("zab"), &outcomes(other)], &costs);
 }
 
 /// Apache ZooKeeper's figure is that of its better settings.
@@ -212,7 +252,7 @@ mod tests {
         losses.compare("won".to_owned(), &[1.0, 2.0, 9.0], &[3.0]);
         losses.compare("equal".to_owned(), &[0.0], &[0.0]);
         losses.compare("not measured".to_owned(), &[1.0], &[]);
-        assert!(losses.text("Here").contains("nowhere ahead"));
+        assert!(losses.text("Here", "Apache ZooKeeper").contains("nowhere ahead"));
         losses.compare("overlapping".to_owned(), &[2.0, 5.0, 6.0], &[1.0, 2.0, 3.0]);
         losses.compare("apart".to_owned(), &[4.0, 5.0, 6.0], &[1.0, 2.0, 3.0]);
         expect![[r"
@@ -225,6 +265,6 @@ mod tests {
 
             - overlapping
         "]]
-        .assert_eq(&losses.text("Here"));
+        .assert_eq(&losses.text("Here", "Apache ZooKeeper"));
     }
 }

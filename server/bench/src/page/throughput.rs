@@ -3,10 +3,12 @@
 use std::fmt::Write as _;
 
 use super::cells::{self, bare_syncs, each, or_absent, summaries};
+use super::losses;
 use super::units::{ABSENT, bytes, count, duration, thousands, times};
 use crate::compare::plan::{LARGE_KEYS, LARGE_WRITES_DIVISOR, OPEN_LOOP_ROW};
 use crate::compare::results::{RowResult, Throughput};
-use crate::compare::summary::{Summary, best_java, summary_of};
+use crate::compare::summary::{JAVA, Summary, best_of, summary_of};
+use crate::parts::keeper::{self, Keeper};
 use crate::statistics::{median, range};
 
 /// Returns the tables and the notes about them.
@@ -17,7 +19,7 @@ pub(super) fn tables(results: &Throughput) -> String {
             "\n### Three servers\n\nThe servers and the load generator share all CPUs. Sessions are \
              spread over the servers, and CPU time is the sum over all three.\n\n",
         );
-        text.push_str(&table(&results.three));
+        text.push_str(&table(&results.three, JAVA));
         if results.three.iter().any(|row| row.name.starts_with("quorum TLS")) {
             text.push_str(
                 "\nWith quorum TLS, the servers encrypt the traffic among themselves, as they do by \
@@ -29,7 +31,7 @@ pub(super) fn tables(results: &Throughput) -> String {
         text.push_str(
             "\n### One server\n\nThe server and the load generator each have their own CPU.\n\n",
         );
-        text.push_str(&table(&results.one));
+        text.push_str(&table(&results.one, JAVA));
         text.push_str(&tail(&results.one));
     }
     text + &applications(results) + &notes(results)
@@ -38,7 +40,7 @@ pub(super) fn tables(results: &Throughput) -> String {
 /// Returns a table of how zab-server differs from the baseline build in each row.
 #[must_use]
 pub fn change_from_baseline(results: &Throughput) -> String {
-    let mut text = String::from("| Servers | Load | ops/s | CPU/op |\n|---|---|---|---|\n");
+    let mut rows = Vec::new();
     let one = results.one.iter().map(|row| (1, row));
     for (servers, row) in one.chain(results.three.iter().map(|row| (3, row))) {
         let Some((new, old)) = summary_of(row, "zab").zip(summary_of(row, "baseline")) else {
@@ -46,36 +48,37 @@ pub fn change_from_baseline(results: &Throughput) -> String {
         };
         let [rate, cpu] =
             [new.rate / old.rate, new.cpu_us / old.cpu_us].map(|ratio| (ratio - 1.0) * 100.0);
-        let _ = writeln!(text, "| {servers} | {} | {rate:+.1} % | {cpu:+.1} % |", row.name);
+        rows.push(format!("{servers} | {} | {rate:+.1} % | {cpu:+.1} %", row.name));
     }
-    text
+    cells::table("Servers | Load | ops/s | CPU/op", rows)
 }
 
-fn table(rows: &[RowResult]) -> String {
-    let mut text = String::from(
-        "| Load | zab ops/s | Java ops/s | Ratio | zab p50, p99, p99.9 | Java p50, p99, p99.9 | zab CPU/op | Java CPU/op |\n\
+/// Returns the table that compares zab-server with the server `peer`.
+fn table(rows: &[RowResult], peer: &str) -> String {
+    let mut text = format!(
+        "| Load | zab ops/s | {peer} ops/s | Ratio | zab p50, p99, p99.9 | {peer} p50, p99, p99.9 | zab CPU/op | {peer} CPU/op |\n\
          |---|---|---|---|---|---|---|---|\n",
     );
     for row in rows {
-        let (zab, java) = (summary_of(row, "zab"), best_java(row));
-        let ratio = match (zab, java) {
-            (Some(zab), Some((_, java))) if row.measures_rate => times(zab.rate / java.rate),
+        let (zab, other) = (summary_of(row, "zab"), best_of(row, peer));
+        let ratio = match (zab, other) {
+            (Some(zab), Some((_, other))) if row.measures_rate => times(zab.rate / other.rate),
             _ => ABSENT.to_owned(),
         };
-        let java_summary = java.map(|(_, summary)| summary);
-        let tuned = java.is_some_and(|(name, _)| name == "Java tuned");
+        let other_summary = other.map(|(_, summary)| summary);
+        let tuned = other.is_some_and(|(name, _)| name == "Java tuned");
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
             "| {} | {} | {}{} | {ratio} | {} | {} | {} | {} |",
             row.name,
             rate(zab),
-            rate(java_summary),
+            rate(other_summary),
             if tuned { " tuned" } else { "" },
             latencies(row, zab),
-            latencies(row, java_summary),
+            latencies(row, other_summary),
             cpu(zab),
-            cpu(java_summary),
+            cpu(other_summary),
         );
     }
     text
@@ -87,11 +90,6 @@ fn applications(results: &Throughput) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    let disk_rows = rows.iter().filter_map(|row| {
-        let cells = summaries(rows, &row.name).map(|summary| summary?.disk_bytes.map(bytes));
-        let has_writes = cells.iter().any(Option::is_some);
-        has_writes.then(|| format!("{} | {}", row.name, cells.map(or_absent).join(" | ")))
-    });
     format!(
         "\n### Requests of applications\n\n\
          One server and the load generator each have their own CPU. A JVM is also warmed up with \
@@ -104,9 +102,46 @@ fn applications(results: &Throughput) -> String {
          - **Large values:** they are in {LARGE_KEYS} znodes. A run of writes takes only {:.1} s, \
          because it writes gigabytes.\n\n\
          Linux counts these bytes as written to the disk for each operation:\n{}",
-        table(rows),
+        table(rows, JAVA),
         results.seconds / f64::from(LARGE_WRITES_DIVISOR),
-        cells::table("Load | zab | Java", disk_rows),
+        disk_table(rows, JAVA),
+    )
+}
+
+/// Returns the bytes that an operation writes to the disk, in the rows that write.
+fn disk_table(rows: &[RowResult], peer: &str) -> String {
+    let rows = rows.iter().filter_map(|row| {
+        let summaries = [summary_of(row, "zab"), best_of(row, peer).map(|(_, summary)| summary)];
+        let cells = summaries.map(|summary| summary?.disk_bytes.map(bytes));
+        let has_writes = cells.iter().any(Option::is_some);
+        has_writes.then(|| format!("{} | {}", row.name, cells.map(or_absent).join(" | ")))
+    });
+    cells::table(&format!("Load | zab | {peer}"), rows)
+}
+
+/// Returns the section with the rows for one server beside ClickHouse Keeper.
+pub(super) fn keeper(results: &Keeper) -> String {
+    let Keeper { version, rounds, seconds, rows } = results;
+    format!(
+        "\n## ClickHouse Keeper\n\n\
+         One ClickHouse Keeper {version} (*Keeper*) gets the loads for [one server](#one-server) \
+         and the [requests of applications](#requests-of-applications), without TLS. It is the \
+         Keeper that ClickHouse's package `chdb-core` embeds, with that package's settings. It \
+         syncs every write. It accepts only 63 clients, so the pipelined rows have 48 sessions. A \
+         Keeper with a process of its own may perform differently. Each server has one CPU, and \
+         the load generator another. As ClickHouse does, each session turns on Keeper's \
+         `PIPELINED_REQUESTS`.\n\n\
+         Most rows have {rounds} runs of {seconds} s, which alternate between zab-server and \
+         Keeper. So zab-server's figures are not those of the other tables.\n\n{}{}\n\
+         Linux counts these bytes as written to the disk for each operation. Unless the \
+         writes are large, zab-server fills each log file with zeros before it uses the file. That \
+         [shortens its syncs](internals/storage.md#writing-and-loading), and writes each byte \
+         twice. A sync also writes a [watermark](internals/storage.md), which lets it detect \
+         damage.\n{}{}",
+        table(rows, keeper::NAME),
+        marks_and_failures(rows.iter()),
+        disk_table(rows, keeper::NAME),
+        losses::to_keeper(results).text("In these tables", "Keeper"),
     )
 }
 
@@ -133,19 +168,24 @@ pub(super) fn with_range(us: f64, (low, high): (f64, f64)) -> String {
 }
 
 fn notes(results: &Throughput) -> String {
-    let cells: Vec<_> = results
-        .rows()
-        .flat_map(|row| row.cells.iter().map(move |cell| (&row.name, cell)))
-        .collect();
-    let summaries: Vec<_> = cells.iter().filter_map(|(_, cell)| Summary::of(cell)).collect();
-    let read_back: u64 = summaries.iter().map(|summary| summary.read_back).sum();
-    let mut text = format!(
+    let summaries = results.rows().flat_map(|row| &row.cells).filter_map(Summary::of);
+    let read_back: u64 = summaries.map(|summary| summary.read_back).sum();
+    let text = format!(
         "\n### Notes\n\n\
          After each run with writes, a sample of the acknowledged writes is read back from every \
          server. {} writes were checked{}.\n",
         count(read_back),
         if results.has_failure() { "" } else { ", and none was missing or different" }
     );
+    text + &marks_and_failures(results.rows())
+}
+
+/// Explains the marks that `rows` have, and names their failures.
+fn marks_and_failures<'a>(rows: impl Iterator<Item = &'a RowResult>) -> String {
+    let cells: Vec<_> =
+        rows.flat_map(|row| row.cells.iter().map(move |cell| (&row.name, cell))).collect();
+    let summaries: Vec<_> = cells.iter().filter_map(|(_, cell)| Summary::of(cell)).collect();
+    let mut text = String::new();
     if summaries.iter().any(|summary| summary.generator_bound) {
         text.push_str(
             "\n`>` marks a figure for which the load generator saturated its CPU, so the server \
@@ -212,11 +252,12 @@ mod tests {
 
     use super::*;
     use crate::compare::results::{Cell, Run};
+    use crate::compare::summary::best_java;
     use crate::cpu::CpuUse;
     use crate::latency::LatencySummary;
     use crate::prepare::Verification;
-    use crate::report::{Load, Outcome};
-    use crate::workload::PathShape;
+    use crate::report::{self, Load, Outcome};
+    use crate::workload::{Operation, PathShape};
 
     fn run(rate: f64, p50_us: f64, cpu_us: f64) -> Run {
         Run {
@@ -277,6 +318,39 @@ mod tests {
         };
         assert!(change_from_baseline(&results).ends_with("| 1 | set | -10.0 % | +10.0 % |\n"));
         assert!(best_java(&results.one[0]).is_none());
+    }
+
+    #[test]
+    fn keeper_has_its_own_columns_and_its_own_list_of_wins() {
+        let mut zab = run(90_000.0, 100.0, 2.0);
+        zab.outcome.kinds = vec![report::Kind {
+            operation: Operation::Set,
+            operations: 1,
+            latency: LatencySummary::default(),
+        }];
+        let mut other = run(30_000.0, 300.0, 1.0);
+        other.outcome.kinds.clone_from(&zab.outcome.kinds);
+        zab.outcome.disk_bytes_per_operation = 400.0;
+        other.outcome.disk_bytes_per_operation = 200.0;
+        let cells = vec![cell("zab", vec![zab]), cell(keeper::NAME, vec![other])];
+        let row = RowResult {
+            name: "set".to_owned(),
+            measures_rate: true,
+            cells,
+            bare_syncs: Vec::new(),
+        };
+        let text =
+            keeper(&Keeper { version: "1".to_owned(), rounds: 1, seconds: 1.0, rows: vec![row] });
+        for expected in [
+            "| Load | zab ops/s | Keeper ops/s |",
+            "| set | 90.0 k | 30.0 k | **3.0×** |",
+            "| set | 400 B | 200 B |",
+            "Keeper is ahead by more than the spread in:\n\n\
+             - [set](#clickhouse-keeper): CPU time\n\
+             - [set](#clickhouse-keeper): bytes to the disk\n",
+        ] {
+            assert!(text.contains(expected), "no `{expected}` in:\n{text}");
+        }
     }
 
     #[test]

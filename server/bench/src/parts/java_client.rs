@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -40,6 +41,16 @@ pub struct ClientRun {
     pub cpu: CpuShares,
 }
 
+/// Returns the command that runs the file `source` of `e2e/java` with the client and Curator.
+pub(super) fn command(source: &str, directory: &Path) -> Result<Command> {
+    let pom = fs::read_to_string(repository().join("e2e/curator/pom.xml"))?;
+    let (zookeeper, curator) = (java::jars()?, java::jars_of("curator-5.9.0", &pom)?);
+    let mut command = java_command(directory)?;
+    command.arg("-cp").arg(format!("{}/*:{}/*", zookeeper.display(), curator.display()));
+    command.arg(repository().join("e2e/java").join(source));
+    Ok(command)
+}
+
 /// Measures each workload `rounds` times for `measured`, and the lock more often. Returns the runs
 /// by server. Servers share a CPU, and the client has its own.
 ///
@@ -52,16 +63,12 @@ pub fn measure(
     measured: Duration,
     warm_up: Duration,
 ) -> Result<BTreeMap<String, Vec<ClientRun>>> {
-    let pom = fs::read_to_string(repository().join("e2e/curator/pom.xml"))?;
-    let (zookeeper, curator) = (java::jars()?, java::jars_of("curator-5.9.0", &pom)?);
+    let mut command = command("Workloads.java", directory)?;
     let split = cpu::Split::new()?;
     let start = |kind: &Kind| {
         warm::start(kind, &directory.join(kind.name().replace(' ', "-")), &split, warm_up / 2)
     };
     let servers = kinds.iter().map(start).collect::<Result<Vec<_>>>()?;
-    let mut command = java_command(directory)?;
-    command.arg("-cp").arg(format!("{}/*:{}/*", zookeeper.display(), curator.display()));
-    command.arg(repository().join("e2e/java/Workloads.java"));
     command.args([warm_up / 3, measured].map(|duration| duration.as_millis().to_string()));
     command.args([WARM_UP_ROUNDS, rounds, tail_rounds(rounds)].map(|count| count.to_string()));
     for target in servers.iter().map(Servers::target) {
