@@ -294,12 +294,13 @@ injected_bugs! {
 }
 
 impl InjectedBug {
-    /// Whether the bug shows only in a `sync` that arrives within a short window.
-    pub(crate) fn needs_many_syncs(self) -> bool {
-        matches!(
-            self,
-            Self::SyncWithoutQuorum | Self::ObserverConfirmsSync | Self::SyncBeforeOwnFsync
-        )
+    /// Returns how many of five clients mostly send `sync` and reads. Writes would delay those.
+    pub(crate) fn syncing_clients_of_five(self) -> u64 {
+        match self {
+            Self::SyncWithoutQuorum => 1,
+            Self::ObserverConfirmsSync | Self::SyncBeforeOwnFsync => 3,
+            _ => 0,
+        }
     }
 
     /// Biases `profile` toward runs that expose this bug. Unrelated faults tend to erase its
@@ -311,18 +312,21 @@ impl InjectedBug {
                 (profile.faults, profile.clients) = (vec![Fault::Pause, Fault::Isolate], 5);
             }
             // The voters must replace a leader that the observer still hears.
-            _ if self == Self::ObserverConfirmsSync => {
+            _ if self == Self::ObserverConfirmsSync && !profile.is_standalone => {
                 profile.faults = vec![Fault::Cut];
-                profile.clients = 5;
+                (profile.voters, profile.observers, profile.clients) = (3, 2, 8);
+                (profile.joiners, profile.administrators) = (0, 0);
+                (profile.session_timeout_ms, profile.outage_us) = (10_000, (SECOND, 2 * SECOND));
                 profile.failure_timeout_ms = 150;
                 profile.tick_ms = 500;
                 profile.sync_limit_ticks = 5;
             }
             // One follower must sync long before the other, and its ACK must be slow.
             _ if self == Self::SyncBeforeOwnFsync => {
-                (profile.faults, profile.clients) = (vec![Fault::SlowDisk, Fault::SlowLink], 5);
-                (profile.delay_us, profile.sync_us) = ((100, 30_000), (100, 50_000));
-                profile.think_us = (0, 5_000);
+                (profile.faults, profile.clients) = (vec![Fault::OneWayCut], 5);
+                (profile.delay_us, profile.sync_us) = ((50, 200), (100, 100_000));
+                profile.think_us = (1_000, 20_000);
+                (profile.fault_every_us, profile.outage_us) = (100_000, (20_000, 60_000));
             }
             // A server must stay cut off for longer than a session lasts.
             _ if self == Self::AnswersWithoutLease => {

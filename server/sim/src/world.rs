@@ -316,8 +316,8 @@ impl World {
         }
         for client in self.clients.iter_mut().filter(|it| !it.profile.administers) {
             client.profile.use_features(&features, random);
-            let is_needed = self.injected_bug.is_none_or(InjectedBug::needs_many_syncs);
-            client.profile.mostly_syncs = is_needed && random.one_in(5);
+            let of_five = self.injected_bug.map_or(1, InjectedBug::syncing_clients_of_five);
+            client.profile.mostly_syncs = of_five > 0 && random.below(5) < of_five;
         }
         self.mixes_passwords = self.injected_bug.is_none() && random.one_in(4);
         if self.injected_bug.is_none() {

@@ -217,9 +217,17 @@ impl World {
         // A leader that is cut off answers no `sync`, so a client that sends them at random is
         // nearly always waiting by the time that leader is replaced.
         if it.profile.mostly_syncs && client.is_multiple_of(2) && !it.is_read_only {
-            return ClientRequest::sync_or_read(self.check.is_deposed(it.host));
+            let host = it.host;
+            return ClientRequest::sync_or_read(self.check.is_deposed(host) || self.leader_lags());
         }
         it.draw(client)
+    }
+
+    /// Whether a follower has acknowledged a write that its leader has not committed yet.
+    fn leader_lags(&self) -> bool {
+        let leaders = (0..self.hosts.len()).filter(|host| self.check.leads(*host).is_some());
+        let mut processes = leaders.filter_map(|host| self.hosts[host].process.as_ref());
+        processes.any(|it| it.core.replica().status().last_delivered.0 < self.acknowledged)
     }
 
     /// Appends a request to `bytes`. A write is also recorded in the model, which checks its

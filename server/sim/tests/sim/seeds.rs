@@ -124,6 +124,7 @@ fn clients_of_a_proxy_notice_no_move_under_random_faults() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(faults > 0 && it.moves > count, "the seeds must inject faults and move sessions");
     assert!(it.after_crashes > 0, "the seeds must move sessions without a GoAway");
+    assert!(it.voluntary > 0, "the seeds must move sessions to nearer servers");
     assert!(it.from_silence + it.returns > 0, "the seeds must make servers silent");
     if 5 * count >= SEEDS_FOR_COVERAGE {
         assert!(it.from_cut_off > 0, "sessions must leave a server that is cut off");
