@@ -336,10 +336,14 @@ impl CompareOptions {
         };
         std::fs::create_dir_all(&self.directory)
             .with_context(|| format!("failed to create {}", self.directory.display()))?;
-        results.machine = Machine::detect(&self.directory)?;
+        let machine = Machine::detect(&self.directory)?;
+        // A run of other parts must not give its versions to the figures that it keeps.
+        if parts.contains(&Part::Throughput) || !results.parts.contains_key(&Part::Throughput) {
+            results.machine = machine.clone();
+        }
         raise_descriptor_limit()?;
         for &part in parts {
-            suite.run(part, &mut results);
+            suite.run(part, &machine, &mut results);
             if let Some(path) = &self.json {
                 write(path, &results.to_json()?)?;
             }

@@ -53,6 +53,7 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         introduction(results, directory),
         missing(results),
         method(results),
+        other_releases(results),
         sections::throughput(results, &throughput_plots.concat()),
         results.keeper.as_ref().map(throughput::keeper).unwrap_or_default(),
         zones::section(results),
@@ -121,6 +122,14 @@ fn method(results: &Results) -> String {
     )
 }
 
+fn other_releases(results: &Results) -> String {
+    let lines = results.parts.keys().filter_map(|&part| {
+        let (release, java) = cells::other_release(results, part)?;
+        Some(format!("- **Part {part:?}:** it ran with zab-server {release}, and with {java}.\n"))
+    });
+    lines.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -130,7 +139,7 @@ mod tests {
     use crate::parts::failover::{Fault, Trial};
     use crate::parts::real_clients::{Library, Noticed};
     use crate::parts::zones::{Layout, Measure, Setting};
-    use crate::results::Missing;
+    use crate::results::{Missing, Part, PartRun};
 
     fn zones(round_trip_ms: u32) -> Setting {
         let ms = f64::from(round_trip_ms);
@@ -219,6 +228,16 @@ mod tests {
         ] {
             assert!(text.contains(expected), "no `{expected}` in:\n{text}");
         }
+    }
+
+    #[test]
+    fn part_that_ran_with_another_release_names_it() {
+        let mut results = results();
+        "0.9.0 (abc)".clone_into(&mut results.machine.zab_server);
+        let run = PartRun { version: "0.10.0 (def)".into(), java: "JVM 25".into(), seconds: 1.0 };
+        results.parts.insert(Part::Zones, run);
+        let page = render(&results, "plots").unwrap().markdown;
+        assert!(page.contains("**Part Zones:** it ran with zab-server 0.10.0, and with JVM 25."));
     }
 
     #[test]

@@ -99,6 +99,8 @@ pub struct Missing {
 pub struct PartRun {
     /// The version and commit of zab-server.
     pub version: String,
+    /// The version of the JVM.
+    pub java: String,
     /// How long the part took.
     pub seconds: f64,
 }
@@ -108,7 +110,7 @@ pub struct PartRun {
 #[serde(rename_all = "camelCase", default)]
 #[allow(missing_docs, reason = "a field has the results of the part of the same name")]
 pub struct Results {
-    /// The machine of the latest run.
+    /// The machine and the versions of the latest run with the part `Throughput`.
     pub machine: Machine,
     /// The parts that have run.
     pub parts: BTreeMap<Part, PartRun>,

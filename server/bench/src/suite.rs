@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use e2e::machine::Machine;
 use serde::Serialize;
 use testkit::pki::Curve;
 
@@ -100,14 +101,13 @@ type MissingByName = BTreeMap<String, Missing>;
 
 impl Suite {
     /// Runs `part`, and replaces what it measured in `results`. Progress goes to standard error.
-    pub fn run(&self, part: Part, results: &mut Results) {
+    pub fn run(&self, part: Part, machine: &Machine, results: &mut Results) {
         let start = Instant::now();
         self.measure(part, results);
         let seconds = start.elapsed().as_secs_f64();
         eprintln!("{part:?} took {seconds:.0} s");
-        results
-            .parts
-            .insert(part, PartRun { version: results.machine.zab_server.clone(), seconds });
+        let (version, java) = (machine.zab_server.clone(), machine.java.clone());
+        results.parts.insert(part, PartRun { version, java, seconds });
     }
 
     fn measure(&self, part: Part, results: &mut Results) {

@@ -10,7 +10,7 @@ use crate::parts::failover::Trial;
 use crate::parts::java_client::ClientRun;
 use crate::parts::real_clients::{Library, Noticed};
 use crate::parts::zones::{Layout, Setting};
-use crate::results::{ByServer, Results};
+use crate::results::{ByServer, Part, Results};
 use crate::statistics::{median, range};
 
 /// The names of the servers in the results.
@@ -18,7 +18,17 @@ pub(super) const SERVERS: [&str; 3] = ["zab", "Java", "Java tuned"];
 
 /// Returns the version of zab-server without its commit.
 pub(super) fn zab_release(results: &Results) -> &str {
-    results.machine.zab_server.split(' ').next().unwrap_or_default()
+    release(&results.machine.zab_server)
+}
+
+fn release(version: &str) -> &str {
+    version.split(' ').next().unwrap_or_default()
+}
+
+/// Returns the release and the JVM of a part, if that release is not the one of the page.
+pub(super) fn other_release(results: &Results, part: Part) -> Option<(&str, &str)> {
+    let run = results.parts.get(&part)?;
+    Some((release(&run.version), run.java.as_str())).filter(|it| it.0 != zab_release(results))
 }
 
 /// Returns a table. The cells of the header and of each row are separated by ` | `.

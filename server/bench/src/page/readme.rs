@@ -4,8 +4,8 @@
 use anyhow::{Context, Result};
 
 use super::cells::{
-    client_runs, each, or_absent, other_pauses_ms, pair, pauses_ms, summaries, table, zab_release,
-    zone_setting,
+    client_runs, each, or_absent, other_pauses_ms, other_release, pair, pauses_ms, summaries,
+    table, zab_release, zone_setting,
 };
 use super::units::{bytes, count, duration, milliseconds, thousands};
 use crate::compare::plan::OPEN_LOOP_ROW;
@@ -15,7 +15,7 @@ use crate::parts::memory::Item;
 use crate::parts::real_clients::Library;
 use crate::parts::reconnect::Reconnect;
 use crate::parts::zones::{Layout, Measure};
-use crate::results::Results;
+use crate::results::{Part, Results};
 use crate::statistics::median;
 
 /// The number of clients in the row about reconnecting.
@@ -42,7 +42,8 @@ pub fn readme_with_figures(readme: &str, results: &Results) -> Result<String> {
     };
     let reconnecting = format!("Time until {} TLS clients have reconnected", count(RECONNECTING));
     let across_zones = format!(
-        "Durable write on a follower, with a round trip of {ROUND_TRIP_MS} ms between zones"
+        "Durable write on a follower, with a round trip of {ROUND_TRIP_MS} ms between zones{}",
+        other_release(results, Part::Zones).map_or_default(|it| format!(" (zab-server {})", it.0))
     );
     let rows = [
         ("Pipelined durable writes", 3, rates("set 48×16")),
