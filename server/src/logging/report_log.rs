@@ -191,7 +191,7 @@ fn log_failover(event: FailoverEvent) {
         ),
         FailoverEvent::RejoinBlocked { voter } => tracing::warn!(
             server = %voter,
-            "a voter has returned, and the others do not acknowledge the writes in flight; \
+            "a voter has returned, and no quorum syncs the writes in flight; \
              stepping down so that an election completes those writes"
         ),
     }

@@ -42,9 +42,9 @@ impl Leading {
         }
     }
 
-    /// Steps down if a voter waits for commits that the other voters do not provide.
+    /// Steps down if a voter waits for commits that the other disks do not provide.
     pub(super) fn step_down_if_rejoin_is_blocked(
-        &self,
+        &mut self,
         server: &mut Server,
         now: Millis,
         outputs: &mut Vec<Output>,
@@ -62,7 +62,10 @@ impl Leading {
             return None;
         }
         server.failover.report(FailoverEvent::RejoinBlocked { voter: longest.id }, outputs);
-        Some(Transition::Look)
+        // A leader whose own disk is the obstacle could win the election, and then not lead.
+        let is_disk_stalled = server.log.durable().get() < self.announced;
+        let transfer = is_disk_stalled.then(|| self.abandon_for_stalled_disk(server)).flatten();
+        Some(transfer.unwrap_or(Transition::Look))
     }
 
     pub(crate) fn commits_early(&self, link: LinkId) -> bool {
