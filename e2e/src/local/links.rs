@@ -100,7 +100,6 @@ impl Links {
 }
 
 /// Replaces the callback address in an election handshake with the loopback port `back`.
-#[must_use]
 pub fn rewrite_handshake(back: u16) -> Filter {
     const HEAD_LEN: usize = 8 + 8 + 4;
     let mut incomplete = Some(Vec::new());

@@ -83,6 +83,16 @@ impl Program {
         }
     }
 
+    /// Returns the zab-server of 0.9.0. `ZAB_RELEASES` names the directory that holds
+    /// `<commit>/zab-server`.
+    ///
+    /// # Errors
+    /// Fails if that variable is not set.
+    pub fn previous_release() -> Result<Self> {
+        let releases = std::env::var_os("ZAB_RELEASES").context("ZAB_RELEASES is not set")?;
+        Ok(Self::Zab(PathBuf::from(releases).join("4042395/zab-server")))
+    }
+
     /// Returns the command line up to the configuration file. `directory` is on the class path,
     /// because it holds `logback.xml`.
     fn command_line(&self, directory: &Path) -> Result<Vec<OsString>> {

@@ -155,7 +155,7 @@ fn open_having_seen(fixture: &mut Fixture, last_zxid_seen: i64) -> (ConnectionId
         read_only: Trailing(None),
     };
     let mut input = BytesMut::new();
-    (&request.to_bytes()[..]).encode(&mut input);
+    request.to_bytes()[..].encode(&mut input);
     (fixture.driver.open(std::net::Ipv4Addr::LOCALHOST.into()), input)
 }
 

@@ -1,7 +1,4 @@
 //! An empty voter beside zab-server, its last release without the wait, and Apache ZooKeeper.
-//! `ZAB_RELEASES` names the directory that holds `<commit>/zab-server`.
-
-use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::ensemble::Ensemble;
@@ -11,14 +8,12 @@ use testkit::process::{self, InTime as _};
 
 use super::fixture::{ALL, create, ensure_serves, list, names, start_until};
 
-/// The commit of 0.9.0, which reports its history but never waits.
-const RELEASE: &str = "4042395";
-
 const WAITS: &str = "waits for server 2 before it votes";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Others {
     Current,
+    /// 0.9.0, which reports its history but never waits.
     Release,
     Apache,
 }
@@ -26,12 +21,8 @@ enum Others {
 /// Returns an ensemble whose servers 2 and 3 are `others`, and their program.
 fn prepare(others: Others) -> Result<(Ensemble, Program)> {
     let kind = if others == Others::Apache { Java } else { Zab };
-    let program = if others == Others::Release {
-        let releases = std::env::var_os("ZAB_RELEASES").context("ZAB_RELEASES is not set")?;
-        Program::Zab(PathBuf::from(releases).join(RELEASE).join("zab-server"))
-    } else {
-        Program::of(kind)?
-    };
+    let program =
+        if others == Others::Release { Program::previous_release()? } else { Program::of(kind)? };
     Ok((Ensemble::new("empty-voters", &[Zab, kind, kind])?, program))
 }
 
