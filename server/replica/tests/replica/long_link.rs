@@ -20,10 +20,16 @@ fn most_in_flight(limits: Limits, round_trip_us: u64, disk_us: u64) -> usize {
     fixture.connect(1);
     let data = vec![0; REQUEST_BYTES];
     let request = SetDataRequest { path: "/".into(), data: Some(&data), version: -1 };
+    // The link was short at first. Ten single writes then show its new round trip.
+    for (zxid, took_us) in (1..).zip([100].into_iter().chain([round_trip_us; 10])) {
+        fixture.request(1, 1, OpCode::SetData, &request);
+        fixture.now.0 += took_us;
+        fixture.reply(1, 1, zxid, Outcome::Txn(TxnResult::Delete));
+    }
     let mut due = VecDeque::new();
     let mut disk_free_at = 0;
     let mut most = 0;
-    for zxid in 1..1_000 {
+    for zxid in 12..1_000 {
         while fixture.status(1).may_receive {
             fixture.request(1, 1, OpCode::SetData, &request);
             disk_free_at = disk_free_at.max(fixture.now.0) + disk_us;

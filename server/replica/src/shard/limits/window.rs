@@ -9,6 +9,12 @@
 
 use crate::shard::io::Micros;
 
+/// Returns the round trip after a write. A link can become slower, so a write that leaves the shard
+/// idle may double it. If that write only ended a burst, the first one of the next corrects it.
+pub(crate) fn round_trip(previous_us: Option<u64>, took_us: u64, is_idle: bool) -> u64 {
+    previous_us.map_or(took_us, |it| took_us.min(if is_idle { 2 * it.max(1) } else { it }))
+}
+
 /// The bytes that a connection may have in flight, once it has reached the fixed limit.
 #[derive(Debug)]
 pub(crate) struct Window {
