@@ -116,6 +116,27 @@ struct Rest {
     lazy_len: usize,
 }
 
+impl Rest {
+    /// Passes the next piece of a value to `write` without a copy, if it fills a chunk. Returns the
+    /// number of bytes that `write` accepted.
+    fn write_long_value<E>(
+        &mut self,
+        write: impl FnOnce(&[u8]) -> Result<usize, E>,
+    ) -> Result<Option<usize>, E> {
+        let Some(Part::Lazy(Lazy::Data { data, left })) = self.parts.front_mut() else {
+            return Ok(None);
+        };
+        if *left < ENCODE_CHUNK_BYTES {
+            return Ok(None);
+        }
+        let written = write(&data[data.len() - *left..][..BUFFER_BYTES_MAX.min(*left)])?;
+        *left -= written;
+        self.len -= written;
+        self.lazy_len -= written;
+        Ok(Some(written))
+    }
+}
+
 /// An empty buffer that the connections of a shard use in turn.
 #[derive(Debug, Default)]
 pub(crate) struct SpareBuffer(BytesMut);
@@ -283,6 +304,15 @@ impl OutputBuffer {
         mut write: impl FnMut(&[u8]) -> Result<usize, E>,
     ) -> Result<(), E> {
         while !self.is_empty() {
+            if self.bytes.is_empty()
+                && let Some(rest) = &mut self.rest
+                && let Some(written) = rest.write_long_value(&mut write)?
+            {
+                if written == 0 {
+                    break;
+                }
+                continue;
+            }
             self.fill_head(deferred_drop);
             if self.bytes.is_empty() {
                 break;

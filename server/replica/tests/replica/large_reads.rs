@@ -1,8 +1,10 @@
 //! Tests large reads: they run in chunks, see one consistent state, and leave freeing to the
 //! caller.
 
+use std::convert::Infallible;
 use std::net::Ipv4Addr;
 
+use bytes::BytesMut;
 use jute::data::Acl;
 use jute::multi::{MultiOp, MultiRequest, MultiResponse, MultiResult};
 use jute::request::{PathRequest, ReadRequest, xid};
@@ -11,6 +13,7 @@ use jute::txn::{CreateTxn, DeleteTxn, Txn};
 use jute::{Decode, OpCode, Reader};
 use replica::shard::{Limits, Micros};
 use replica::{ConnectionId, Outcome, SessionId};
+use testkit::frames;
 
 use crate::shard_fixture::ShardFixture;
 
@@ -56,6 +59,32 @@ fn values(response: &[u8]) -> Vec<u8> {
         other => panic!("{other:?}"),
     };
     MultiResponse::decode(&mut Reader::new(response)).unwrap().results.iter().map(first).collect()
+}
+
+#[test]
+fn long_values_arrive_whole_through_a_socket_that_is_often_full() {
+    let mut fixture = six_clients();
+    let data = Vec::from_iter((0..700_001_u32).map(|it| (it % 251) as u8));
+    fixture.commit_data("/", &data);
+    for socket_bytes in [1_000, 100_000, usize::MAX] {
+        for xid in 1..=2 {
+            let read = ReadRequest { path: "/".into(), watch: false };
+            fixture.request(1, xid, OpCode::GetData, &read);
+        }
+        let mut output = BytesMut::new();
+        while fixture.status(1).has_output {
+            let mut room = socket_bytes;
+            let Ok(_) = fixture.shard.flush(ConnectionId(1), |bytes| {
+                let taken = bytes.len().min(room);
+                room -= taken;
+                output.extend_from_slice(&bytes[..taken]);
+                Ok::<_, Infallible>(taken)
+            });
+        }
+        let responses = frames::decode_replies(output);
+        assert_eq!(responses.len(), 2);
+        assert!(responses.iter().all(|(_, body)| body[4..][..data.len()] == data));
+    }
 }
 
 #[test]
