@@ -213,7 +213,6 @@ impl Shard {
     fn serve(&mut self, tree: &DataTree, generation: u64, is_read_only: bool) {
         let state = &mut self.state;
         state.core.serve(tree, generation, is_read_only);
-        state.round_trip_us = None;
         state.proxies.start_recording(tree.last_zxid(), &state.limits);
     }
 

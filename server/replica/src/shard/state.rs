@@ -35,7 +35,7 @@ use super::limits::admission::Admission;
 use super::limits::large_read_queue::LargeReads;
 use super::limits::memory_growth::MemoryGrowth;
 use super::limits::watch_delivery::WatchDelivery;
-use super::limits::window::Window;
+use super::limits::window::{RoundTrip, Window};
 use super::limits::{Limits, SharedUsage};
 use super::stats::latency::LatencyMeter;
 use super::stats::tally::Activity;
@@ -96,8 +96,7 @@ pub(super) struct ShardState {
     // The limits, and the usage of each limited resource.
     pub(super) limits: Limits,
     pub(super) admission: Admission,
-    /// The shortest write under the current leader of an ensemble, for the connections' windows.
-    pub(super) round_trip_us: Option<u64>,
+    pub(super) round_trip: RoundTrip,
     pub(super) usage: SharedUsage,
     pub(super) memory_growth: MemoryGrowth,
     pub(super) watch_delivery: WatchDelivery,
@@ -141,7 +140,7 @@ impl ShardState {
             proxies: Proxies { recent: usage.recent_changes.clone(), ..Proxies::default() },
             limits,
             admission: Admission::new(&limits, &usage, id.0.into()),
-            round_trip_us: None,
+            round_trip: RoundTrip::default(),
             memory_growth: MemoryGrowth::new(limits.connection_bytes, &usage, 0),
             watch_delivery: WatchDelivery::default(),
             large_reads: LargeReads::new(usage.large_responses.for_shard(id.0.into())),
@@ -267,7 +266,7 @@ impl ShardState {
         let (bytes, request) = connection.pending.pop()?;
         self.admission.remove(bytes);
         if (is_full || connection.window.is_some())
-            && let Some(round_trip_us) = self.round_trip_us
+            && let Some(round_trip_us) = self.round_trip.shortest_us
         {
             let window = connection.window.get_or_insert_with(|| Box::new(Window::new(self.now)));
             window.on_answered(self.now, bytes, round_trip_us);

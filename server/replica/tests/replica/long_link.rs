@@ -36,8 +36,12 @@ fn most_in_flight(limits: Limits, round_trip_us: u64, disk_us: u64) -> usize {
             due.push_back(Micros(disk_free_at + round_trip_us));
         }
         most = most.max(due.len());
-        fixture.now = due.pop_front().unwrap();
-        fixture.reply(1, 1, zxid, Outcome::Txn(TxnResult::Delete));
+        // Without a delay, one sync often commits all that is in flight.
+        let count = if round_trip_us < disk_us { due.len() } else { 1 };
+        fixture.now = due[count - 1];
+        for _ in due.drain(..count) {
+            fixture.reply(1, 1, zxid, Outcome::Txn(TxnResult::Delete));
+        }
         fixture.output(1);
         fixture.shard.take_for_core();
     }

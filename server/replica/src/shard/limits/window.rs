@@ -4,15 +4,27 @@
 //! that limit, it may have as much in flight as was answered within two round trips. That doubles
 //! its rate until its writes take twice as long as they must, because something else limits them.
 //!
-//! The *round trip* is the shortest write under the current leader. It has no queues in it, so a
-//! connection cannot raise its own limit by filling them.
+//! The *round trip* is the shortest write. It has no queues in it, so a connection cannot raise its
+//! own limit by filling them.
 
 use crate::shard::io::Micros;
 
-/// Returns the round trip after a write. A link can become slower, so a write that leaves the shard
-/// idle may double it. If that write only ended a burst, the first one of the next corrects it.
-pub(crate) fn round_trip(previous_us: Option<u64>, took_us: u64, is_idle: bool) -> u64 {
-    previous_us.map_or(took_us, |it| took_us.min(if is_idle { 2 * it.max(1) } else { it }))
+/// The shortest write of a shard. A link can become slower, so a write that had the shard to itself
+/// may double it.
+#[derive(Debug, Default)]
+pub(crate) struct RoundTrip {
+    pub(crate) shortest_us: Option<u64>,
+    /// Whether the previous write left the shard idle.
+    was_idle: bool,
+}
+
+impl RoundTrip {
+    /// Counts an answered write. `is_idle` says whether it leaves the shard without requests.
+    pub(crate) fn on_write(&mut self, took_us: u64, is_idle: bool) {
+        let factor = if self.was_idle && is_idle { 2 } else { 1 };
+        let longest_us = self.shortest_us.map_or(u64::MAX, |it| factor * it.max(1));
+        *self = Self { shortest_us: Some(took_us.min(longest_us)), was_idle: is_idle };
+    }
 }
 
 /// The bytes that a connection may have in flight, once it has reached the fixed limit.

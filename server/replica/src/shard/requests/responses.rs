@@ -17,7 +17,6 @@ use crate::request::Request;
 use crate::shard::connection::Connection;
 use crate::shard::connection::pending::{Pending, Responder};
 use crate::shard::io::{Micros, REQUEST_HEADER_BYTES};
-use crate::shard::limits::window;
 use crate::shard::state::ShardState;
 use crate::shard::state::core_view::HoldState;
 
@@ -65,8 +64,7 @@ impl ShardState {
             let took_us = self.now.0.saturating_sub(arrived.0);
             self.latency.add_write(took_us);
             if self.is_replicated(&outcome) {
-                let is_idle = self.admission.own_load().requests == 0;
-                self.round_trip_us = Some(window::round_trip(self.round_trip_us, took_us, is_idle));
+                self.round_trip.on_write(took_us, self.admission.own_load().requests == 0);
             }
             self.respond_to_write(tree, connection, &request, zxid, &outcome);
             return self.advance(tree, connection);

@@ -67,7 +67,6 @@ impl Shard {
     pub(in crate::shard) fn resume_connections(&mut self, tree: &DataTree, generation: u64) {
         let Self { state, connections, .. } = self;
         state.core.resume(generation);
-        state.round_trip_us = None;
         state.admission.clear_abandoned();
         state.outbox.send(Input::ShardResumed { shard: state.id, generation });
         for connection in connections.values_mut().filter(|it| it.state == ConnectionState::Ready) {
