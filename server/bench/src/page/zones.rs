@@ -35,7 +35,10 @@ pub(super) fn section(results: &Results) -> String {
          - **Watch event:** the time from sending a write to a follower until a client of the \
          follower in the third zone has its event.\n\
          - **Pipelined writes:** one connection to a follower keeps {LARGE_WRITES_IN_FLIGHT} in \
-         flight.\n\
+         flight. zab-server reads at most half of [`zab.outstandingBytes`](sizing.md) ahead from \
+         it: 2.7 MiB with three voters, and 1.3 MiB with five. That limits the rate at 30 ms, and \
+         more memory raises it. Apache ZooKeeper has no limit in bytes. At 1 and 2 ms, the shared \
+         CPUs and disk limit both.\n\
          - **Java clients:** they run the [workloads of the Java client](#java-client). Their \
          sessions are spread over the leader and one follower in each other zone.\n\
          - **Limits:** all servers, clients and forwarders share the CPUs and one disk, which can \
