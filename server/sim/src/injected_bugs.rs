@@ -216,7 +216,7 @@ injected_bugs! {
     EarlyCommitPassesChange: "A follower commits a reconfiguration early, as if it were the proposal before it.",
         ["AckedIsDurableOnQuorum", "ConfigurationCommitted"], Feature Reconfigure;
     SyncBeforeOwnFsync: "A follower answers `sync` at once, before it has synced the proposals that SYNC follows.",
-        ["LinearizableSync"], Feature Sync;
+        ["LinearizableSync"];
     ObserverConfirmsSync: "A leader counts an observer's `sync` as a voter's confirmation.",
         ["LinearizableSync"], Feature Observers;
 
