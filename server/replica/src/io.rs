@@ -468,10 +468,10 @@ pub enum ShardOutput {
         /// Whether the leader has said that it has proposed a later write of the session.
         is_executed: bool,
     },
-    /// This server cannot tell whether a session is alive. The shard closes the connection without
-    /// a response, so that the client tries another server.
+    /// This server cannot tell whether a session is alive, or whether it has moved. The shard
+    /// closes the connection without a response, so that the client tries another server.
     Undecided {
-        /// The connection that sent the handshake.
+        /// The connection to close.
         client: Client,
     },
     /// The response to a write or a `sync`.

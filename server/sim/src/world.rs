@@ -316,8 +316,6 @@ impl World {
         }
         for client in self.clients.iter_mut().filter(|it| !it.profile.administers) {
             client.profile.use_features(&features, random);
-            // With a delay, reused xids hit a known fault. The README has it under "Not checked".
-            client.profile.resets_xid &= self.profile.zone_delay_us == 0;
             let of_five = self.injected_bug.map_or(1, InjectedBug::syncing_clients_of_five);
             client.profile.mostly_syncs = of_five > 0 && random.below(5) < of_five;
         }

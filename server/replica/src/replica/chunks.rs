@@ -7,8 +7,8 @@
 //! delivered but not applied looks like one that is committed but not yet delivered.
 
 use bytes::Bytes;
-use jute::txn::{decode_log_payload, op_of};
-use jute::{DecodeError, OpCode};
+use jute::txn::{Txn, decode_log_payload, op_of};
+use jute::{DecodeError, ErrorCode, OpCode};
 use tree::{ApplyMode, Budget, IncrementalApply};
 use zab::Zxid;
 
@@ -129,6 +129,9 @@ impl Replica {
             return self.apply_chunk(now, applying, outputs);
         }
         let decoded = expect_decoded(zxid, decode_log_payload(&payload));
+        if decoded.txn == (Txn::Error { code: ErrorCode::SessionMoved.code() }) {
+            self.before_refusal(&decoded.header, outputs);
+        }
         self.before_applying(&decoded.header, zxid, outputs);
         let mut tree = self.tree.write();
         let result = tree.apply(&decoded.header, &decoded.txn, mode, &mut self.changes);

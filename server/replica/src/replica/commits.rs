@@ -304,6 +304,14 @@ impl Replica {
         }
     }
 
+    /// Closes the connection whose reads would be served before a `SessionMoved`. The refused write
+    /// may be one of an earlier connection with the same xid, so this may be too early for them.
+    pub(super) fn before_refusal(&mut self, header: &TxnHeader, outputs: &mut Vec<Output>) {
+        if let Some((client, _)) = self.forwarded().and_then(|it| it.take_reads(header)) {
+            outputs.push(Output::Shard(ShardOutput::Undecided { client }));
+        }
+    }
+
     /// Returns the writes of local clients that a transaction from another server may answer.
     fn forwarded(&mut self) -> Option<&mut ForwardedWrites> {
         match &mut self.role {

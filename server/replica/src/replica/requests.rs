@@ -259,9 +259,7 @@ impl Replica {
         let preparing = Preparing { queued, zxid, time_ms: now.wall_ms };
         let (origin, request) = (preparing.queued.origin, &preparing.queued.request);
         let is_new_session = request.op == OpCode::CreateSession && request.xid != MOVE_XID;
-        let admission = if request.body.len() > self.config.request_bytes_max {
-            Err(ErrorCode::MarshallingError)
-        } else if is_new_session {
+        let mut admission = if is_new_session {
             let has_capacity = leader.tracker.count() < self.config.sessions_max;
             self.counters.sessions_refused += u64::from(!has_capacity);
             if has_capacity { Ok(()) } else { Err(ErrorCode::QuotaExceeded) }
@@ -270,6 +268,10 @@ impl Replica {
         } else {
             Err(ErrorCode::SessionMoved)
         };
+        // `SessionMoved` comes first: any other error could answer a newer write with the same xid.
+        if admission.is_ok() && request.body.len() > self.config.request_bytes_max {
+            admission = Err(ErrorCode::MarshallingError);
+        }
         match (admission, request.op) {
             // Keep tracking the session, even for a refused `closeSession`: a session that moved is
             // alive and must still expire.
