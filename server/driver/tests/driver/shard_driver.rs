@@ -161,16 +161,19 @@ fn open_having_seen(fixture: &mut Fixture, last_zxid_seen: i64) -> (ConnectionId
 
 #[test]
 fn handshake_that_is_slightly_ahead_waits_for_its_zxid() {
-    let mut fixture = Fixture::new();
-    let (connection, mut input) = open_having_seen(&mut fixture, 6);
-    assert_eq!(fixture.driver.receive(NOW, connection, &mut input), Ok(Received::Blocked));
-    assert!(fixture.driver.take_for_core().is_empty());
-    assert!(fixture.driver.waits_for_core());
-    let applied = fixture.change("/", 6);
-    fixture.driver.on_core(NOW, [applied]);
-    assert_eq!(fixture.driver.take_woken(), [connection]);
-    fixture.driver.receive(NOW, connection, &mut input).unwrap();
-    assert!(matches!(fixture.driver.take_for_core()[..], [Input::Connect { .. }]));
+    let first_of_next_epoch = (1 << 32) + 1;
+    for zxid in [6, first_of_next_epoch] {
+        let mut fixture = Fixture::new();
+        let (connection, mut input) = open_having_seen(&mut fixture, zxid);
+        assert_eq!(fixture.driver.receive(NOW, connection, &mut input), Ok(Received::Blocked));
+        assert!(fixture.driver.take_for_core().is_empty());
+        assert!(fixture.driver.waits_for_core());
+        let applied = fixture.change("/", zxid);
+        fixture.driver.on_core(NOW, [applied]);
+        assert_eq!(fixture.driver.take_woken(), [connection]);
+        fixture.driver.receive(NOW, connection, &mut input).unwrap();
+        assert!(matches!(fixture.driver.take_for_core()[..], [Input::Connect { .. }]));
+    }
 }
 
 #[test]
@@ -182,6 +185,6 @@ fn handshake_is_refused_if_its_zxid_does_not_arrive_or_is_far_ahead() {
     assert!(refusal.0.starts_with("client has seen zxid 0x6,"), "{refusal:?}");
 
     let mut fixture = Fixture::new();
-    let (connection, mut input) = open_having_seen(&mut fixture, 1 << 32);
+    let (connection, mut input) = open_having_seen(&mut fixture, 1_000_000);
     assert!(fixture.driver.receive(NOW, connection, &mut input).is_err());
 }

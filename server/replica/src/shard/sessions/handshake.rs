@@ -9,6 +9,7 @@ use jute::request::ConnectRequest;
 use jute::response::ConnectResponse;
 use jute::{Decode, DecodeError, Encode, OpCode, Reader, Trailing};
 use tree::DataTree;
+use zab::Zxid;
 
 use crate::io::Input;
 use crate::request::{Connect, ConnectionId, SessionId};
@@ -43,7 +44,9 @@ impl ShardState {
         frame: &[u8],
     ) -> bool {
         let Ok((request, _)) = decode_connect(frame) else { return false };
-        let ahead = request.last_zxid_seen.saturating_sub(tree.last_zxid());
+        // The tree reaches a new epoch only with its first transaction.
+        let epoch_start = Zxid(request.last_zxid_seen).epoch().start();
+        let ahead = request.last_zxid_seen.saturating_sub(tree.last_zxid().max(epoch_start.0));
         // The renewals of the lease wake the connection, even if nothing is committed.
         let has_leader = self.core.is_serving()
             && !self.core.is_holding()
