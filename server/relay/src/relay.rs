@@ -517,7 +517,7 @@ impl Relay {
             Err(_) if matches!(self.state, State::Silent(..)) => {
                 self.return_to_silent_server(now_ms);
             }
-            Err(Close { why, .. }) if self.session.is_recovering() => {
+            Err(Close { why, .. }) if self.session.is_recovering() && !self.search.is_voluntary => {
                 self.close(Reason::ServerLost.because(format!("the server was lost, and {why}")));
             }
             Err(close) => self.close(close),

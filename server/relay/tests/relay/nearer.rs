@@ -174,6 +174,16 @@ fn move_continues_on_another_server_after_an_attempt_without_an_answer() {
 }
 
 #[test]
+fn move_that_fails_after_the_grant_does_not_blame_a_lost_server() {
+    let mut it = Fixture::leaving_distant_server();
+    it.resume();
+    it.now_ms = it.relay.wake_at_ms();
+    it.relay.on_server_closed(it.now_ms, "reset");
+    let Some(Action::Close(close)) = it.last_action() else { panic!("the move is over") };
+    assert_eq!(close.reason, relay::Reason::NoServer);
+}
+
+#[test]
 fn tries_that_fail_become_rarer() {
     let (mut it, mut tries) = (Fixture::connected(), Vec::new());
     for second in 0..100 {
