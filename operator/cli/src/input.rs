@@ -32,29 +32,25 @@ impl InputLimit {
         })
     }
 
-    /// Returns the next line without its end, which is LF, CRLF or CR, as for zkCli.
+    /// Returns the next line without its LF or CRLF.
     pub(crate) fn read_line(self, input: &mut impl BufRead) -> Result<Option<Vec<u8>>> {
         let mut line = Vec::new();
-        loop {
-            let buffer = input.fill_buf()?;
-            if buffer.is_empty() {
-                return Ok(Some(line).filter(|line| !line.is_empty()));
-            }
-            let end = buffer.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
-            let length = end.unwrap_or(buffer.len());
-            if (line.len() + length) as u64 > self.max_input_bytes {
-                return Err(self.exceeded());
-            }
-            line.extend_from_slice(&buffer[..length]);
-            let is_carriage_return = buffer.get(length) == Some(&b'\r');
-            input.consume(length + usize::from(end.is_some()));
-            if is_carriage_return && input.fill_buf()?.starts_with(b"\n") {
-                input.consume(1);
-            }
-            if end.is_some() {
-                return Ok(Some(line));
-            }
+        let with_line_end = self.max_input_bytes.saturating_add(2);
+        if input.take(with_line_end).read_until(b'\n', &mut line)? == 0 {
+            return Ok(None);
         }
+        let is_cut = line.len() as u64 == with_line_end && !line.ends_with(b"\n");
+        while line.pop_if(|byte| matches!(byte, b'\r' | b'\n')).is_some() {}
+        // It may be a line end, or part of a variable in `deleteall /app/$NAME/tmp`.
+        if line.contains(&b'\r') {
+            return Err(Code::Usage.error(
+                "it has a carriage return (CR) in the middle. Lines must end in LF or CRLF",
+            ));
+        }
+        if is_cut || line.len() as u64 > self.max_input_bytes {
+            return Err(self.exceeded());
+        }
+        Ok(Some(line))
     }
 
     fn exceeded(self) -> anyhow::Error {
@@ -73,7 +69,7 @@ mod tests {
     fn line_ends_and_the_limit_do_not_depend_on_the_buffer() {
         let limit = InputLimit { max_input_bytes: 3 };
         for capacity in 1..8 {
-            let mut input = io::BufReader::with_capacity(capacity, &b"a\r\nbcd\r\re\n\nf"[..]);
+            let mut input = io::BufReader::with_capacity(capacity, &b"a\r\nbcd\r\n\r\ne\n\nf"[..]);
             let lines = Vec::from_iter(std::iter::from_fn(|| limit.read_line(&mut input).unwrap()));
             assert_eq!(lines.join(&b'|'), b"a|bcd||e||f");
             let mut input = io::BufReader::with_capacity(capacity, &b"abcd\n"[..]);

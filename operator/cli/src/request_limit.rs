@@ -37,10 +37,15 @@ impl RequestLimit {
         bytes: u64,
         start: impl FnOnce() -> Answer,
     ) -> client::Result<Reply> {
-        if let Err(error @ Error::TooLarge { limit: Some(_), .. }) = self.check(bytes).await {
+        let checked = self.check(bytes).await;
+        if let Err(error @ Error::TooLarge { limit: Some(_), .. }) = checked {
             return Err(error);
         }
         match start().await {
+            // The server has been asked already, and may be gone now.
+            Err(Error::ConnectionLoss) if bytes > REQUEST_BYTES_DEFAULT => {
+                checked.and(Err(Error::ConnectionLoss))
+            }
             Err(Error::ConnectionLoss) => Err(self.explain_loss(bytes).await),
             result => result,
         }

@@ -104,16 +104,23 @@ impl Session {
         work: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let result = work.await;
-        let chroot = &self.chroot;
-        if chroot.is_empty()
-            || !result.as_ref().is_err_and(|error| Code::of(error) == Code::NotFound)
-            || self.stat("/").await != Err(Error::Zookeeper(ErrorCode::NoNode))
+        if result.as_ref().is_err_and(|error| Code::of(error) == Code::NotFound)
+            && let Some(problem) = self.missing_chroot().await
         {
-            return result;
+            return result.context(problem);
+        }
+        result
+    }
+
+    /// Returns a message that names the chroot, if it does not exist.
+    pub(crate) async fn missing_chroot(&self) -> Option<String> {
+        let chroot = &self.chroot;
+        if chroot.is_empty() || self.stat("/").await != Err(Error::Zookeeper(ErrorCode::NoNode)) {
+            return None;
         }
         let advice =
             if chroot.contains(',') { " (write it once, after the last server)" } else { "" };
-        result.with_context(|| format!("the chroot {chroot} does not exist{advice}"))
+        Some(format!("the chroot {chroot} does not exist{advice}"))
     }
 
     /// Returns the path that the server knows.

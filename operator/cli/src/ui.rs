@@ -63,6 +63,9 @@ impl Command {
         let address = (Ipv4Addr::LOCALHOST, self.port.unwrap_or(0)).into();
         let listener = service::listen(address, &runtime)?;
         let (session, events) = runtime.block_on(Session::open(&endpoint, settings, console))?;
+        if let Some(problem) = runtime.block_on(session.missing_chroot()) {
+            console.warn(problem);
+        }
         let stop = service::stop_signal(&runtime)?;
 
         let (address, token) = (listener.local_addr()?, access::random_token()?);

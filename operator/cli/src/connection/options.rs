@@ -208,10 +208,10 @@ impl Options {
         if user.contains(':') {
             return Err(Code::Usage.error(format!("--user takes no password. {ADVICE}")));
         }
-        let from_file = self.password_file.as_deref().map(password::read_for_login).transpose()?;
-        let password = match from_file.or(password::variable("ZABCLI_PASSWORD")) {
-            Some(password) => password,
-            None => password::prompt(user)?.ok_or_else(|| {
+        let password = match (&self.password_file, password::variable("ZABCLI_PASSWORD")) {
+            (Some(file), _) => password::read_for_login(file)?,
+            (None, Some(password)) => password::check_login(password, "ZABCLI_PASSWORD")?,
+            (None, None) => password::prompt_for_login(user)?.ok_or_else(|| {
                 Code::Usage.error(format!("the user {user:?} needs a password. {ADVICE}"))
             })?,
         };

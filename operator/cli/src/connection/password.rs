@@ -36,24 +36,31 @@ pub(super) fn read(file: &Path) -> Result<SecretString> {
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into())
 }
 
-/// Like [`read`], for a login. The `digest` scheme accepts any password, and ACLs that are created
-/// with a wrong one lock the real user out.
+/// Like [`read`], for a login.
 pub(super) fn read_for_login(file: &Path) -> Result<SecretString> {
-    let password = read(file)?;
+    check_login(read(file)?, &format!("the password file {}", tls::redact::path(file)))
+}
+
+/// Like [`prompt`], for a login.
+pub(crate) fn prompt_for_login(user: &str) -> Result<Option<SecretString>> {
+    prompt(user)?.map(|password| check_login(password, "the input")).transpose()
+}
+
+/// Refuses a password that is probably a mistake. The `digest` scheme accepts any password, and
+/// ACLs that are created with a wrong one lock the real user out.
+pub(super) fn check_login(password: SecretString, source: &str) -> Result<SecretString> {
     let problem = match password.expose_secret() {
         "" => "is empty",
+        text if text.ends_with('\r') => "ends with a carriage return (CR)",
         text if text.contains(['\r', '\n']) => "has more than one line",
         text if text.contains('\0') => "is encoded in UTF-16 or has other zero bytes",
         _ => return Ok(password),
     };
-    Err(Code::Usage.error(format!(
-        "the password file {} {problem}. It must have only the password, in UTF-8",
-        tls::redact::path(file)
-    )))
+    Err(Code::Usage.error(format!("{source} {problem}. It must have only the password, in UTF-8")))
 }
 
 /// Asks for the password of `owner` without showing it. Returns `None` without a terminal.
-pub(crate) fn prompt(owner: &str) -> Result<Option<SecretString>> {
+pub(super) fn prompt(owner: &str) -> Result<Option<SecretString>> {
     let terminal = match io::stdin().is_terminal() {
         _ if !MAY_PROMPT.load(Ordering::Relaxed) => return Ok(None),
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),

@@ -114,7 +114,7 @@ pub(crate) fn number(name: &str) -> Option<i64> {
 
 /// Returns the number of children that were ever created. The `cversion` of a Stat also counts the
 /// deletions, and wraps around.
-fn next_number(stat: &Stat) -> i64 {
+pub(crate) fn next_number(stat: &Stat) -> i64 {
     i64::from(stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2)
 }
 

@@ -68,6 +68,9 @@ impl Create {
                     "the path has {levels} levels, but --parents allows {LEVELS_MAX}"
                 )));
             }
+            if let Some(problem) = session.missing_chroot().await {
+                console.warn(format_args!("{problem}, so --parents creates it"));
+            }
             create_parents(session, &path, &acl).await?;
         }
         let ttl_ms = self.ttl.unwrap_or(0);

@@ -281,7 +281,7 @@ async fn add_auth(
     if scheme == "digest"
         && !is_script
         && !user.contains(':')
-        && let Some(password) = password::prompt(user)?
+        && let Some(password) = password::prompt_for_login(user)?
     {
         credentials = format!("{user}:{}", password.expose_secret()).into();
     }

@@ -97,7 +97,8 @@ async fn route(
     }
     access.check_token(request.headers(), peer)?;
     let body = to_bytes(Body::new(request.into_body()), BODY_BYTES_MAX).await;
-    let body = body.map_err(|_| (StatusCode::PAYLOAD_TOO_LARGE, "the request is too large"))?;
+    let too_large = "the page sends at most 25 MB. Use `zab set --file` for a larger value";
+    let body = body.map_err(|_| (StatusCode::PAYLOAD_TOO_LARGE, too_large))?;
     let call: Call =
         serde_json::from_slice(&body).map_err(|_| (StatusCode::BAD_REQUEST, "unknown call"))?;
     if matches!(call.action, Action::Write(_)) && !access.may_write {

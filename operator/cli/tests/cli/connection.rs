@@ -63,6 +63,9 @@ fn missing_chroot_is_named_and_can_be_created() {
     let error = on(&format!("{address}/kafka,{address}/kafka"), "ls").failure(3);
     assert!(error.contains(&format!("the chroot /kafka,{address}/kafka does not")), "{error}");
     assert!(error.contains("once, after the last server"), "{error}");
+    let created = on(&format!("{address}/kafak"), "create -p /a");
+    assert!(created.stderr.contains("the chroot /kafak does not exist"), "{}", created.stderr);
+    created.success();
 }
 
 #[test]
@@ -89,6 +92,9 @@ fn password_file_has_exactly_one_password() {
         let error = read(&server.write("password", content), b"").failure(2);
         assert!(error.contains(cause) && !error.contains("pass word"), "{error}");
     }
+    let mut from_crlf_file = server.command(&["get", "/own", "--user=alice", "--digest"]);
+    let error = run(from_crlf_file.env("ZABCLI_PASSWORD", " pass word\r"), b"").failure(2);
+    assert!(error.contains("ZABCLI_PASSWORD ends with a carriage return"), "{error}");
 }
 
 #[test]

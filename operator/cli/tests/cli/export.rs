@@ -77,15 +77,15 @@ fn import_overwrites_only_when_told_to() {
 }
 
 #[test]
-fn import_reads_every_kind_of_line_end_and_counts_the_lines() {
+fn import_reads_crlf_and_names_other_line_ends() {
     let server = Server::start("");
-    for (end, target) in [("\r", "/cr"), ("\r\n", "/crlf")] {
-        let file = server.write("saved", FILE.replace('\n', end));
-        server.run(&["import", &file, "--to", target]).success();
-        assert_eq!(server.run(&["export", target]).success(), FILE.replace("/app", target));
-        let damaged = FILE.replace('\n', end).replace("AP8K", "?");
-        assert!(import(&server, &[], &damaged).failure(2).contains("line 3: the data"));
-    }
+    let saved = FILE.replace('\n', "\r\n");
+    server.run(&["import", &server.write("saved", &saved)]).success();
+    assert_eq!(server.run(&["export", "/app"]).success(), FILE);
+    let damaged = saved.replace("AP8K", "?");
+    assert!(import(&server, &[], &damaged).failure(2).contains("line 3: the data"));
+    let error = import(&server, &[], &FILE.replace('\n', "\r")).failure(2);
+    assert!(error.contains("Lines must end in LF or CRLF"), "{error}");
 }
 
 #[test]

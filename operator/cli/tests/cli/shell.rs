@@ -71,9 +71,20 @@ fn latin_1_is_skipped_in_a_comment_and_fails_only_its_own_command() {
 }
 
 #[test]
-fn script_may_have_any_line_end() {
+fn script_stops_at_a_carriage_return_within_a_line() {
     let server = Server::start("");
-    for end in ["\n", "\r\n", "\r"] {
+    server.shell("create /a\ncreate /a/b").success();
+    for script in ["deleteall /a\r/b\n", "# A comment\rdelete /a/b\r"] {
+        let error = server.shell(script).failure(2);
+        assert!(error.contains("line 1 of the script: it has a carriage return"), "{error}");
+    }
+    server.run(&["stat", "/a/b"]).success();
+}
+
+#[test]
+fn script_may_end_its_lines_in_crlf() {
+    let server = Server::start("");
+    for end in ["\n", "\r\n"] {
         let lines = ["# A comment", "create -e /a 1", "", "get /missing", "set /a -f -", "2"];
         assert!(server.shell(&lines.join(end)).failure(3).contains("first failure in line 4"));
         let lines = ["create -e /a 1", "get /a", "set / -f -", "2"];
