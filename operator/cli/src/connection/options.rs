@@ -210,7 +210,9 @@ impl Options {
         }
         let password = match (&self.password_file, password::variable("ZABCLI_PASSWORD")) {
             (Some(file), _) => password::read_for_login(file)?,
-            (None, Some(password)) => password::check_login(password, "ZABCLI_PASSWORD")?,
+            (None, Some(text)) if self.digest => password::check_login(text, "ZABCLI_PASSWORD")?,
+            // SASL verifies the password, which may really end with a line break.
+            (None, Some(password)) => password,
             (None, None) => password::prompt_for_login(user)?.ok_or_else(|| {
                 Code::Usage.error(format!("the user {user:?} needs a password. {ADVICE}"))
             })?,

@@ -51,7 +51,7 @@ pub(crate) fn prompt_for_login(user: &str) -> Result<Option<SecretString>> {
 pub(super) fn check_login(password: SecretString, source: &str) -> Result<SecretString> {
     let problem = match password.expose_secret() {
         "" => "is empty",
-        text if text.ends_with('\r') => "ends with a carriage return (CR)",
+        text if text.ends_with(['\r', '\n']) => "ends with a line break",
         text if text.contains(['\r', '\n']) => "has more than one line",
         text if text.contains('\0') => "is encoded in UTF-16 or has other zero bytes",
         _ => return Ok(password),

@@ -10,6 +10,9 @@ use crate::data::{path, sequence, stat_text};
 use crate::request_error::Explain as _;
 use crate::session::Session;
 
+/// The digits that a server appends to the name of a sequential znode.
+const SEQUENCE_DIGITS: usize = 10;
+
 /// The children whose owners fit on the page.
 const FIRST_COUNT: usize = 10;
 
@@ -26,7 +29,7 @@ pub(super) struct Children {
 impl Children {
     pub(super) fn sort(mut names: Vec<String>, parent: &Stat) -> Self {
         let created = sequence::next_number(parent);
-        let number = |name: &str| sequence::number(name).filter(|number| *number < created);
+        let number = |name: &str| sequence_number(name).filter(|number| *number < created);
         names.sort_by_cached_key(|name| (number(name), natural_key(name), name.clone()));
         let queue_start = names.partition_point(|name| number(name).is_none());
         Self { names, queue_start, first: Vec::new() }
@@ -48,6 +51,13 @@ impl Children {
         }
         Ok(())
     }
+}
+
+/// A name that ends with more digits, such as a time in milliseconds, has no sequence number. This
+/// is stricter than [`sequence::number`], because the page must not show a queue that is none.
+fn sequence_number(name: &str) -> Option<i64> {
+    let digits = &name[name.trim_end_matches(|it: char| it.is_ascii_digit()).len()..];
+    if digits.len() == SEQUENCE_DIGITS { digits.parse().ok() } else { None }
 }
 
 /// Puts the length before each number, so that 2 sorts before 10.

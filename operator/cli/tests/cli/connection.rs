@@ -92,9 +92,11 @@ fn password_file_has_exactly_one_password() {
         let error = read(&server.write("password", content), b"").failure(2);
         assert!(error.contains(cause) && !error.contains("pass word"), "{error}");
     }
-    let mut from_crlf_file = server.command(&["get", "/own", "--user=alice", "--digest"]);
-    let error = run(from_crlf_file.env("ZABCLI_PASSWORD", " pass word\r"), b"").failure(2);
-    assert!(error.contains("ZABCLI_PASSWORD ends with a carriage return"), "{error}");
+    for password in [" pass word\r", " pass word\n"] {
+        let mut command = server.command(&["get", "/own", "--user=alice", "--digest"]);
+        let error = run(command.env("ZABCLI_PASSWORD", password), b"").failure(2);
+        assert!(error.contains("ZABCLI_PASSWORD ends with a line break"), "{error}");
+    }
 }
 
 #[test]

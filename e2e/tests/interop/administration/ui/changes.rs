@@ -48,7 +48,10 @@ fn check_return_to_parent(page: &mut Page, server: &Server) -> Result<()> {
     page.browser.evaluate("window.away = true")?;
     wait_for_watches(0)?;
     page.browser.evaluate("window.away = false")?;
-    wait_for_watches(6)
+    wait_for_watches(6)?;
+    // A selected leaf may be an idle lock.
+    page.browser.click(&row("/parent/child"), "")?;
+    wait_for_watches(7)
 }
 
 /// Keeps a queue of waiters, of which the first leaves before the page could ask for it.

@@ -34,7 +34,8 @@ const owners = new Resource();
 /** Returns the sequential children if one has an owner, or else the others that have one. */
 function childrenOf(/** @type {string} */ parent) {
   const count = rows.get(parent)?.stat?.numChildren ?? 0;
-  const listed = count > 0 && count <= CHILDREN_MAX ? list(parent) : undefined;
+  // Listing an idle lock sets the watch that shows its first waiter at once.
+  const listed = count <= CHILDREN_MAX ? list(parent) : undefined;
   const { names = [], queueStart = 0, first = [] } = listed ?? {};
   const owned = first.filter((it) => isEphemeral(it.stat));
   if (owned.every((it) => it.index < queueStart)) {
