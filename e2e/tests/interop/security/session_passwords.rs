@@ -183,6 +183,9 @@ fn live_session_follows_a_member_to_apache_zookeeper_and_back() -> Result<()> {
     ensure!(!owner.is_secret(), "the client did not learn the derived password");
     let owner = owner.move_to(&clients, &ensemble.address(follower))?;
     let other = Owner::connect(&clients, &ensemble.address(leader))?;
+    // The new client restarts its xids, and has seen no zxid. An Apache ZooKeeper follower that
+    // lags would take the create for the result of its first write, and send no response.
+    ensemble.wait_until_in_sync(&ALL)?;
     other.move_to(&clients, &ensemble.address(follower))?;
     let needed_by = format!("needed_by={follower}");
     ensemble.wait_for_line(leader, 0, &["passwords are derived", &needed_by])?;
