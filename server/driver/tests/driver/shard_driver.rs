@@ -184,7 +184,9 @@ fn handshake_is_refused_if_its_zxid_does_not_arrive_or_is_far_ahead() {
     let refusal = fixture.driver.receive(Micros(250_000), connection, &mut input).unwrap_err();
     assert!(refusal.0.starts_with("client has seen zxid 0x6,"), "{refusal:?}");
 
-    let mut fixture = Fixture::new();
-    let (connection, mut input) = open_having_seen(&mut fixture, 1_000_000);
-    assert!(fixture.driver.receive(NOW, connection, &mut input).is_err());
+    for zxid in [1_000_000, 1 << 32, (1 << 32) + 1_000_000] {
+        let mut fixture = Fixture::new();
+        let (connection, mut input) = open_having_seen(&mut fixture, zxid);
+        assert!(fixture.driver.receive(NOW, connection, &mut input).is_err(), "{zxid:#x}");
+    }
 }
