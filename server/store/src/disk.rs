@@ -186,7 +186,7 @@ pub trait Disk: fmt::Debug + Send + Sync {
 }
 
 /// An open file. It stays usable after it is renamed or removed.
-pub trait File: fmt::Debug + Send {
+pub trait File: fmt::Debug + Send + Sync {
     /// Returns the file's length in bytes.
     ///
     /// # Errors

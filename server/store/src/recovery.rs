@@ -26,7 +26,8 @@ use crate::log::reader::{Reader, Record, Tail, logs};
 use crate::log::txn_log::may_follow;
 use crate::log::{epoch_boundary, log_marker, segment};
 use crate::snapshots::snapshot_file;
-use crate::snapshots::snapshot_reader::{Loaded, ReadError, SnapshotDigest, SnapshotReader};
+use crate::snapshots::snapshot_load::{Loaded, load};
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotDigest, SnapshotReader};
 
 /// The log bytes that are replayed together, so that their lookups wait for memory at the same
 /// time. The records and their znodes fit in the CPU's first-level cache.
@@ -247,7 +248,7 @@ pub(crate) fn newest_snapshot(files: &Files, hash_seed: u64) -> Result<Option<Ne
     let mut skipped: Vec<(Zxid, PathBuf, String)> = Vec::new();
     for snapshot in snapshots {
         let path = files.path(Dir::Data, &snapshot.name);
-        match SnapshotReader::open(files, &snapshot)?.load(Some(snapshot.zxid), hash_seed) {
+        match load(&SnapshotReader::open(files, &snapshot)?, Some(snapshot.zxid), hash_seed) {
             Ok(loaded) => return Ok(Some((loaded, snapshot.zxid, skipped))),
             Err(ReadError::Damaged(what)) => skipped.push((snapshot.zxid, path, what)),
             Err(ReadError::Disk(error)) => return Err(error),

@@ -5,3 +5,5 @@ pub(crate) mod compression;
 pub(crate) mod snapshot_file;
 
 pub(crate) mod snapshot_reader;
+
+pub(crate) mod snapshot_load;

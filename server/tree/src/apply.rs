@@ -32,6 +32,7 @@ use crate::change::{Change, ChangeKind};
 use crate::path;
 use crate::tree::DataTree;
 use crate::znodes::node::{self, Owner};
+use crate::znodes::node_map::text;
 use crate::znodes::node_store::NewNode;
 use crate::znodes::record;
 use crate::znodes::sequence::SEQUENCE_END;
@@ -334,7 +335,9 @@ impl DataTree {
             StatPersisted { ephemeral_owner, ..record::new_stat(header.zxid, header.time_ms) };
         let parent = Some(self.nodes.open_directory(parent_at, parent_path));
         let (data, number) = (create.data, self.acls.add_use(acl.clone()));
-        self.nodes.insert(&NewNode { path: create.path, hash, parent, data, acl: number, stat });
+        let name_offset = path::name_offset(parent_path);
+        let new = NewNode { path: create.path, name_offset, hash, parent, data, acl: number, stat };
+        self.nodes.insert(&new);
         self.nodes.compact();
         let path: Arc<str> = create.path.into();
         self.register_owner(Owner::from_persisted(ephemeral_owner), || path.clone());
@@ -399,10 +402,10 @@ impl DataTree {
     fn remove_below(&mut self, path: &str) {
         let mut stack: Vec<String> = Vec::new();
         while let Some(at) = self.nodes.locate(stack.last().map_or(path, |it| it)) {
-            if let Some(directory) = self.nodes.node(at).directory()
-                && let Some(name) = directory.names.first()
+            if let Some(slot) = self.nodes.record(at).directory()
+                && let Some(name) = self.nodes.directory(slot).first()
             {
-                stack.push([&directory.prefix, node::text(name)].concat());
+                stack.push([&self.nodes.prefix(slot), text(name)].concat());
                 continue;
             }
             let Some(leaf) = stack.pop() else { return };
@@ -422,7 +425,7 @@ impl DataTree {
         let path = path::or_root(path);
         let node = self.replace_data(path, data, version, header.zxid, header.time_ms);
         let (node, added_bytes) = node.ok_or(ErrorCode::NoNode)?;
-        let children = node.directory.map_or(0, |slot| self.nodes.directory(slot).names.len());
+        let children = node.directory.map_or(0, |slot| self.nodes.directory(slot).len());
         let stat = node::visible_stat(&node.stat, data, node::length_i32(children));
         self.add_usage(path, 0, added_bytes);
         self.scopes.on_written(path, data);

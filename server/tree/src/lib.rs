@@ -68,7 +68,7 @@ pub use watch::watch_acl_cache::WatchAclCache;
 pub use watch::watch_filter::WatchFilter;
 pub use watch::watch_list::{Rearmed, WatchList};
 pub use watch::{JournalEntry, WatchKind, WatchTable, WatcherId, WatcherStatus};
-pub use znodes::digest::{VERSION as DIGEST_VERSION, add_to_digest};
+pub use znodes::digest::{Checksums, VERSION as DIGEST_VERSION, add_to_digest};
 pub use znodes::large_znodes::ZnodePart;
 pub use znodes::node::{ChildNames, NameList, Owner, SharedData, Znode};
 pub use znodes::sequence::{RAISING_CHILD, SEQUENCE_END, raised_counter_max};

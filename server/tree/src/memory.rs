@@ -10,7 +10,10 @@ pub(crate) const INDEX_ENTRY_BYTES: u64 = 12;
 pub(crate) const NAME_ENTRY_BYTES: u64 = 5;
 
 /// The directory and the descendant counter of a znode that has children, without its path.
-const PARENT_BYTES: u64 = 160;
+const PARENT_BYTES: u64 = 168;
+
+/// The entry of a small directory in its table, and its descendant counter.
+const SMALL_PARENT_BYTES: u64 = 40;
 
 /// An entry in the table of long names.
 const LONG_NAME_ENTRY_BYTES: u64 = 20;
@@ -71,6 +74,11 @@ pub(crate) const fn of_value(bytes: usize) -> u64 {
 /// Returns the memory of a directory without its names.
 pub(crate) const fn of_directory(prefix_bytes: usize) -> u64 {
     PARENT_BYTES + shared(prefix_bytes)
+}
+
+/// Returns the memory of a small directory, whose names take `bytes`.
+pub(crate) const fn of_small_directory(bytes: usize) -> u64 {
+    SMALL_PARENT_BYTES + shared(bytes)
 }
 
 /// Returns the memory of a path in a set of paths.

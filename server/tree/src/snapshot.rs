@@ -14,6 +14,8 @@
 
 mod entries;
 
+mod builder;
+
 mod reader;
 mod writer;
 

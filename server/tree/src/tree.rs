@@ -136,7 +136,8 @@ impl DataTree {
             self.nodes.open_directory(at, parent)
         });
         let hash = self.nodes.hash(path.as_bytes());
-        self.nodes.insert(&NewNode { path, hash, parent, data: Some(b""), acl, stat });
+        let name_offset = path::parent(path).map_or(path.len(), path::name_offset);
+        self.nodes.insert(&NewNode { path, name_offset, hash, parent, data: Some(b""), acl, stat });
         self.nodes.compact();
     }
 
@@ -282,11 +283,12 @@ impl DataTree {
             + self.sessions.len() as u64 * memory::SESSION_BYTES
     }
 
-    /// Returns the memory of old versions of znodes. It grows while a [`FrozenTree`] shares them,
-    /// and shrinks afterwards with each write and each call to [`reclaim`](Self::reclaim).
+    /// Returns the memory of old versions of znodes, of the index and of the children's names. It
+    /// grows while a [`FrozenTree`] shares them, and shrinks afterwards with each write and each
+    /// call to [`reclaim`](Self::reclaim).
     #[must_use]
-    pub const fn retained_bytes(&self) -> u64 {
-        self.nodes.retained_bytes()
+    pub fn retained_bytes(&self) -> u64 {
+        self.nodes.retained_bytes() + self.pressure.retained_copies(self.nodes.copied_bytes())
     }
 
     /// Frees old versions that nothing shares anymore, for about a millisecond.
@@ -300,12 +302,10 @@ impl DataTree {
         self.pressure.receiver_count()
     }
 
-    /// Returns the memory that the frozen trees' indexes take once writes have copied all of them.
-    /// It is not part of the [`retained_bytes`](Self::retained_bytes).
+    /// Whether the frozen trees retain so much that no optional one should be added.
     #[must_use]
-    pub fn frozen_index_bytes_max(&self) -> u64 {
-        let entry_bytes = memory::INDEX_ENTRY_BYTES + memory::NAME_ENTRY_BYTES;
-        (self.frozen_count() * self.node_count()) as u64 * entry_bytes
+    pub fn is_short_of_memory(&self) -> bool {
+        self.frozen_count() > 0 && self.pressure.get() != MemoryPressure::Low
     }
 
     /// Sets [`FrozenTree::memory_pressure`] for all frozen trees.
@@ -406,7 +406,7 @@ impl DataTree {
             digest: self.digest(),
             last_zxid: self.last_zxid,
             has_unknown_acls: self.unknown_acls.is_some(),
-            pressure: self.pressure.subscribe(),
+            pressure: self.pressure.subscribe(self.nodes.copied_bytes(), self.nodes.lookup_bytes()),
         }
     }
 

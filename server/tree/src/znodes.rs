@@ -5,6 +5,7 @@ pub(crate) mod digest;
 pub(crate) mod large_znodes;
 pub(crate) mod sequence;
 
+pub(crate) mod directory;
 pub(crate) mod record;
 
 pub(crate) mod node_map;

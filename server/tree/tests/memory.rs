@@ -67,6 +67,16 @@ fn nested_parents(tree: &mut DataTree, number: usize) {
     }
 }
 
+fn small_parents_with_long_paths(tree: &mut DataTree, number: usize) {
+    let table = format!("/{:070}", 0);
+    if number == 0 {
+        create(tree, 0, znode(&table, b""));
+    }
+    for suffix in ["", "/object-of-the-part", "/object-of-the-part/replica"] {
+        create(tree, 0, znode(&format!("{table}/part-{number}{suffix}"), b""));
+    }
+}
+
 fn sessions_with_ephemerals(tree: &mut DataTree, number: usize) {
     apply(tree, number, OpCode::CreateSession, &Txn::CreateSession { timeout_ms: 4000 });
     let path = format!("/member-{number}");
@@ -91,6 +101,7 @@ fn memory_estimate_is_within_a_fifth_of_the_resident_size() {
         ("typical znodes", typical_znodes),
         ("values of many sizes", values_of_many_sizes),
         ("nested parents", nested_parents),
+        ("small parents with long paths", small_parents_with_long_paths),
         ("sessions with ephemerals", sessions_with_ephemerals),
         ("distinct ACLs", distinct_acls),
     ] {

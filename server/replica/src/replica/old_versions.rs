@@ -33,7 +33,7 @@ impl Replica {
         let memory = self.config.features.tree_memory_max.filter(|_| !self.is_mid_transaction());
         let Some(memory) = memory.map(|bytes| bytes as u64) else { return };
         let tree = self.tree.read();
-        let free = memory.saturating_sub(tree.memory_bytes() + tree.frozen_index_bytes_max());
+        let free = memory.saturating_sub(tree.memory_bytes());
         let bytes_max = free.max(memory / OLD_VERSIONS_SHARE_MIN);
         let (mut bytes, is_frozen) = (tree.retained_bytes(), tree.frozen_count() > 0);
         drop(tree);

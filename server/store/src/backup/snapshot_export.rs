@@ -13,7 +13,8 @@ use crate::files::OpenFile;
 use crate::log::stray_logs::names;
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
-use crate::snapshots::snapshot_reader::{Loaded, ReadError, SnapshotReader};
+use crate::snapshots::snapshot_load::{Loaded, load};
+use crate::snapshots::snapshot_reader::{ReadError, SnapshotReader};
 
 /// Returns the zxid and the path of the newest snapshot in a `dataDir`, without reading it.
 ///
@@ -35,7 +36,7 @@ pub fn check_snapshot(path: &Path) -> Result<(DataTree, String)> {
     let mut start = [0; 8];
     file.read_at(0, &mut start)?;
     let compression = Compression::of_file_start(&start);
-    match (SnapshotReader { file, compression }).load(None, 0) {
+    match load(&SnapshotReader { file, compression }, None, 0) {
         Ok(Loaded { tree, .. }) => {
             let name = snapshot_file::name(Zxid(tree.last_zxid()), compression);
             Ok((tree, name))

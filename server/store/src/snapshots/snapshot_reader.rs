@@ -39,6 +39,12 @@ impl From<Defect> for ReadError {
     }
 }
 
+impl From<SnapshotError> for ReadError {
+    fn from(SnapshotError { offset, what }: SnapshotError) -> Self {
+        Self::Damaged(format!("at offset {}: {what}", offset + HEADER_BYTES as u64))
+    }
+}
+
 impl From<Error> for ReadError {
     fn from(error: Error) -> Self {
         Self::Disk(error)
@@ -51,12 +57,6 @@ impl From<Error> for ReadError {
 pub(crate) struct SnapshotDigest {
     pub(crate) zxid: Zxid,
     pub(crate) value: i64,
-}
-
-/// The contents of a snapshot.
-pub(crate) struct Loaded {
-    pub(crate) tree: DataTree,
-    pub(crate) digest: Option<SnapshotDigest>,
 }
 
 /// A snapshot file and its compression.
@@ -116,20 +116,9 @@ impl SnapshotReader {
         Ok(parse_digest(&end).filter(|_| is_of_last_zxid).map(|digest| digest.value))
     }
 
-    /// Loads the tree as of `zxid`. With `None`, the snapshot itself must record its last zxid.
-    pub(crate) fn load(&self, zxid: Option<Zxid>, hash_seed: u64) -> Result<Loaded, ReadError> {
-        self.contents().header()?;
-        // The parser must never see damaged bytes. With a wrong count or length, it could exhaust
-        // the memory at every start, and recovery would never try an older snapshot.
-        let mut size = 0;
-        self.verify(|bytes| {
-            size += bytes.len() as u64;
-            Ok(())
-        })?;
-        let mut reader = TreeReader::new(hash_seed);
-        reader.expect_bytes(size);
-        let recorded = self.parse(|chunk| reader.feed(chunk))?;
-        Ok(Loaded { tree: finish_tree(reader, zxid.or(recorded.zxid))?, digest: recorded.digest })
+    /// Checks that the file starts like a snapshot.
+    pub(crate) fn check_header(&self) -> Result<(), ReadError> {
+        self.contents().header().map(drop)
     }
 
     /// Passes the serialized tree to `feed` in chunks, and then verifies the seals.
@@ -215,10 +204,7 @@ impl<'a> Contents<'a> {
                 let what = format!("the file ends at offset {}, inside the tree", self.offset);
                 return Err(ReadError::Damaged(what));
             }
-            let status = feed(&chunk[..read]).map_err(|error| {
-                Defect(format!("at offset {}: {}", error.offset + HEADER_BYTES as u64, error.what))
-            })?;
-            match status {
+            match feed(&chunk[..read])? {
                 FeedStatus::NeedMore => adler.write(&chunk[..read]),
                 FeedStatus::Done { consumed } => {
                     adler.write(&chunk[..consumed]);

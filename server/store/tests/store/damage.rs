@@ -7,6 +7,7 @@ mod compressed;
 mod epoch_gap;
 mod follower;
 mod formats;
+mod large_snapshot;
 mod log;
 mod missing;
 mod quarantine;

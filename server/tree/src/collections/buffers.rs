@@ -77,6 +77,11 @@ fn unshared(bytes: &mut Arc<[u8]>) -> &mut [u8] {
 }
 
 impl BufferPool {
+    /// Returns the memory of the buffers that are in use.
+    pub(crate) const fn used_bytes(&self) -> u64 {
+        self.used_bytes
+    }
+
     /// Returns the memory of the buffers that are released but not freed.
     pub(crate) const fn released_bytes(&self) -> u64 {
         self.released_bytes

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use crate::memory;
+
 /// The longest name in a block, so that a length fits in one byte.
 pub(crate) const NAME_BYTES_MAX: usize = u8::MAX as usize;
 
@@ -85,8 +87,10 @@ impl NameBlock {
         self.0[0].into()
     }
 
-    pub(crate) fn size_bytes(&self) -> usize {
-        self.0.len()
+    /// Returns the memory of the block if a clone shares it, and otherwise 0.
+    #[inline]
+    pub(crate) fn shared_bytes(&self) -> u64 {
+        if Arc::strong_count(&self.0) > 1 { memory::shared(self.0.len()) } else { 0 }
     }
 
     #[inline]
@@ -234,13 +238,7 @@ impl BlockBuilder {
     /// Whether the block has room for `name`, and `name` is greater than all names in it.
     #[inline]
     pub(crate) fn accepts(&self, name: &[u8]) -> bool {
-        self.count == 0 || (self.count < NAMES_MAX && self.follows_last(name))
-    }
-
-    /// Whether `name` is greater than the last name that was added, to this or an earlier block.
-    #[inline]
-    pub(crate) fn follows_last(&self, name: &[u8]) -> bool {
-        *self.last < *name
+        self.count == 0 || (self.count < NAMES_MAX && *self.last < *name)
     }
 
     /// Adds a name that the builder [accepts](Self::accepts).

@@ -66,8 +66,8 @@ struct Edit {
     siblings: Vec<Node>,
     /// Whether the node may have become small enough to merge with a neighbor.
     has_shrunk: bool,
-    /// The size of the leaf that was replaced.
-    replaced_bytes: usize,
+    /// The memory of the replaced nodes that a clone shares.
+    copied_bytes: u64,
 }
 
 impl Edit {
@@ -98,9 +98,26 @@ impl Node {
         }
     }
 
+    /// Returns the memory that a clone retains if this block or branch is replaced.
+    #[inline]
+    fn shared_bytes(&self) -> u64 {
+        match self {
+            Self::Block(block) => block.shared_bytes(),
+            Self::Branch(children) if Arc::strong_count(children) > 1 => {
+                memory::shared(size_of::<Vec<Self>>() + children.capacity() * size_of::<Self>())
+            }
+            Self::Empty | Self::Long(_) | Self::Branch(_) => 0,
+        }
+    }
+
     /// Applies `change` to the leaf in which `name` belongs, and rebalances the branches above it.
     fn edit(&mut self, name: &[u8], change: impl FnOnce(&mut Self) -> Edit) -> Edit {
-        let Self::Branch(children) = self else { return change(self) };
+        let shared_bytes = self.shared_bytes();
+        let Self::Branch(children) = self else {
+            let mut edit = change(self);
+            edit.copied_bytes += shared_bytes;
+            return edit;
+        };
         let children = Arc::make_mut(children);
         // Sequential names belong in the last child.
         let last = children.len() - 1;
@@ -109,6 +126,7 @@ impl Node {
             false => children[..last].partition_point(|it| it.first() <= name).saturating_sub(1),
         };
         let mut edit = children[at].edit(name, change);
+        edit.copied_bytes += shared_bytes;
         if edit.before.is_none() && at > 0 {
             edit.before = children[at - 1].shared_with_last(name);
         }
@@ -116,7 +134,7 @@ impl Node {
             edit.after = Some(common_prefix(children[at + 1].first(), name));
         }
         if edit.has_shrunk || !edit.siblings.is_empty() {
-            rebalance(children, at, mem::take(&mut edit.siblings));
+            edit.copied_bytes += rebalance(children, at, mem::take(&mut edit.siblings));
             edit.has_shrunk = children.len() <= last;
         }
         if children.len() > FANOUT_MAX {
@@ -134,7 +152,6 @@ impl Node {
             Self::Block(block) => {
                 let at = block.seek(bytes);
                 (edit.before, edit.after) = (at.before, at.after);
-                edit.replaced_bytes = block.size_bytes();
                 if matches!(name, Name::Short(_)) && block.len() < NAMES_MAX {
                     *block = block.with(at, bytes);
                     return edit;
@@ -157,16 +174,18 @@ impl Node {
     }
 
     fn remove_from_leaf(&mut self, name: &[u8]) -> Edit {
-        let mut edit = Edit { has_shrunk: true, replaced_bytes: name.len(), ..Edit::default() };
+        let mut edit = Edit { has_shrunk: true, ..Edit::default() };
         match mem::take(self) {
             Self::Block(block) => {
                 let at = block.seek(name);
                 let (rest, after) = block.without(at, name);
                 (edit.before, edit.after) = (at.before, after);
-                edit.replaced_bytes = block.size_bytes();
                 *self = rest.map_or(Self::Empty, Self::Block);
             }
-            leaf => assert!(leaf.first() == name, "the name is in the set"),
+            leaf => {
+                assert!(leaf.first() == name, "the name is in the set");
+                edit.copied_bytes = memory::of_long_name(name.len());
+            }
         }
         edit
     }
@@ -195,19 +214,23 @@ impl Node {
 }
 
 /// Adds `siblings` after the changed child `at`, drops that child if it is empty, and merges the
-/// neighbors that fit in one node. Nodes therefore stay half full on average.
-fn rebalance(children: &mut Vec<Node>, at: usize, siblings: Vec<Node>) {
+/// neighbors that fit in one node. Nodes therefore stay half full on average. Returns the memory
+/// of the merged nodes that a clone shares.
+fn rebalance(children: &mut Vec<Node>, at: usize, siblings: Vec<Node>) -> u64 {
     let end = at + 1 + siblings.len();
+    let mut copied_bytes = 0;
     children.splice(at + 1..at + 1, siblings);
     if matches!(children[at], Node::Empty) {
         children.remove(at);
     }
     for right in (at.max(1)..children.len().min(end + 1)).rev() {
         if let Some(joined) = children[right - 1].joined(&children[right]) {
+            copied_bytes += children[right - 1].shared_bytes() + children[right].shared_bytes();
             children[right - 1] = joined;
             children.remove(right);
         }
     }
+    copied_bytes
 }
 
 /// A sorted set of names.
@@ -219,6 +242,7 @@ pub(crate) struct NameSet {
     /// The size of the names after prefix compression, counting at most [`NAME_BYTES_MAX`] of each.
     /// It ignores the boundaries of the blocks, so it depends only on the names.
     suffix_bytes: usize,
+    copied_bytes: u64,
 }
 
 impl NameSet {
@@ -238,24 +262,29 @@ impl NameSet {
         (self.suffix_bytes + first_name_bytes) as u64 + self.len as u64 * memory::NAME_ENTRY_BYTES
     }
 
+    /// Returns a running total of the memory that changes have left to clones. Its increase bounds
+    /// the memory that only an older clone retains.
+    pub(crate) const fn copied_bytes(&self) -> u64 {
+        self.copied_bytes
+    }
+
     pub(crate) fn first(&self) -> Option<&[u8]> {
         (self.len > 0).then(|| self.root.first())
     }
 
-    /// Adds a name that is not in the set. Returns the size of the leaf that it replaced.
-    pub(crate) fn insert(&mut self, name: &Name<'_>) -> usize {
+    /// Adds a name that is not in the set.
+    pub(crate) fn insert(&mut self, name: &Name<'_>) {
         let bytes = name.bytes();
         let edit = self.edit(bytes, |leaf| leaf.insert_in_leaf(name));
         self.len += 1;
         self.name_bytes += bytes.len();
         self.suffix_bytes += bytes.len().min(NAME_BYTES_MAX) - edit.shared_bytes();
-        edit.replaced_bytes
     }
 
     /// Adds names that are not in the set. The block is kept whole if it follows all other names.
     pub(crate) fn insert_block(&mut self, block: &NameBlock) {
         let Some(shared) = self.root.shared_with_last(block.first()) else {
-            return block.for_each(&mut |name| _ = self.insert(&Name::Short(name)));
+            return block.for_each(&mut |name| self.insert(&Name::Short(name)));
         };
         if self.len == 0 {
             self.root = Node::Block(block.clone());
@@ -273,13 +302,12 @@ impl NameSet {
         self.len += block.len();
     }
 
-    /// Removes a name that is in the set. Returns the size of the leaf that it replaced.
-    pub(crate) fn remove(&mut self, name: &[u8]) -> usize {
+    /// Removes a name that is in the set.
+    pub(crate) fn remove(&mut self, name: &[u8]) {
         let edit = self.edit(name, |leaf| leaf.remove_from_leaf(name));
         self.len -= 1;
         self.name_bytes -= name.len();
         self.suffix_bytes -= name.len().min(NAME_BYTES_MAX) - edit.shared_bytes();
-        edit.replaced_bytes
     }
 
     fn edit(&mut self, name: &[u8], change: impl FnOnce(&mut Node) -> Edit) -> Edit {
@@ -287,7 +315,7 @@ impl NameSet {
         if !edit.siblings.is_empty() {
             let mut children = Vec::with_capacity(1 + edit.siblings.len());
             children.push(mem::take(&mut self.root));
-            rebalance(&mut children, 0, mem::take(&mut edit.siblings));
+            edit.copied_bytes += rebalance(&mut children, 0, mem::take(&mut edit.siblings));
             self.root = Node::Branch(Arc::new(children));
         }
         while let Node::Branch(children) = &self.root
@@ -295,6 +323,7 @@ impl NameSet {
         {
             self.root = only.clone();
         }
+        self.copied_bytes += edit.copied_bytes;
         edit
     }
 
@@ -483,7 +512,7 @@ mod tests {
             let names = (0..COUNT).map(|step| format!("{:05}", step * stride % COUNT));
             names.clone().for_each(|name| insert(&mut set, name.as_bytes()));
             assert!(leaves(&set.root) <= set.len() * 2 / NAMES_MAX, "stride {stride}");
-            names.filter(|it| !it.ends_with('0')).for_each(|it| _ = set.remove(it.as_bytes()));
+            names.filter(|it| !it.ends_with('0')).for_each(|it| set.remove(it.as_bytes()));
             assert!(leaves(&set.root) <= set.len() * 2 / NAMES_MAX, "stride {stride}");
         }
     }

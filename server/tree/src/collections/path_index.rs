@@ -122,17 +122,33 @@ pub(crate) struct PathIndex {
     /// One less than the power of two that is at least `bucket_count`.
     mask: u32,
     len: usize,
+    copied_bytes: u64,
 }
 
 impl PathIndex {
     pub(crate) fn new() -> Self {
         let mut buckets = Table::new();
         buckets.set(0, Bucket::new(&[], 0));
-        Self { buckets, bucket_count: 1, mask: 0, len: 0 }
+        Self { buckets, bucket_count: 1, mask: 0, len: 0, copied_bytes: 0 }
     }
 
     pub(crate) const fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns a running total of the memory that changes have left to clones.
+    pub(crate) const fn copied_bytes(&self) -> u64 {
+        self.copied_bytes + self.buckets.copied_bytes()
+    }
+
+    /// Returns a bucket that the caller changes.
+    #[inline]
+    fn bucket_mut(&mut self, number: u32) -> &mut Bucket {
+        let bucket = self.buckets.get_mut(number);
+        if Arc::strong_count(&bucket.entries) > 1 {
+            self.copied_bytes += memory::shared(size_of_val(&*bucket.entries));
+        }
+        bucket
     }
 
     /// A bucket that has not been split in this round covers two values of the masked hash.
@@ -170,7 +186,7 @@ impl PathIndex {
 
     #[inline]
     pub(crate) fn insert(&mut self, hash: u32, at: Location) {
-        self.buckets.get_mut(self.bucket_of(hash)).insert(HashedLocation { hash, at });
+        self.bucket_mut(self.bucket_of(hash)).insert(HashedLocation { hash, at });
         self.len += 1;
         if self.len > self.bucket_count as usize * LOAD {
             self.split_one();
@@ -202,13 +218,13 @@ impl PathIndex {
     }
 
     pub(crate) fn remove(&mut self, hash: u32, at: Location) {
-        self.buckets.get_mut(self.bucket_of(hash)).remove(HashedLocation { hash, at });
+        self.bucket_mut(self.bucket_of(hash)).remove(HashedLocation { hash, at });
         self.len -= 1;
     }
 
     /// Records that a record has moved.
     pub(crate) fn relocate(&mut self, hash: u32, from: Location, to: Location) {
-        let entries = Arc::make_mut(&mut self.buckets.get_mut(self.bucket_of(hash)).entries);
+        let entries = Arc::make_mut(&mut self.bucket_mut(self.bucket_of(hash)).entries);
         entries[position_of(entries, hash, HashedLocation { hash, at: from })].at = to;
     }
 
@@ -219,7 +235,7 @@ impl PathIndex {
         self.bucket_count += 1;
         self.mask = self.bucket_count.next_power_of_two() - 1;
         let (mask, old) = (self.mask, new & (self.mask / 2));
-        let both = self.buckets.take(old);
+        let both = self.bucket_mut(old).clone();
         for number in [old, new] {
             self.buckets.set(number, both.rebuilt(0, |hash| hash & mask == number));
         }

@@ -13,6 +13,7 @@ const CHUNK: usize = 256;
 #[derive(Clone)]
 pub(crate) struct Table<T> {
     chunks: Vec<Arc<[Option<T>; CHUNK]>>,
+    copied_bytes: u64,
 }
 
 impl<T: Clone> Default for Table<T> {
@@ -23,7 +24,21 @@ impl<T: Clone> Default for Table<T> {
 
 impl<T: Clone> Table<T> {
     pub(crate) const fn new() -> Self {
-        Self { chunks: Vec::new() }
+        Self { chunks: Vec::new(), copied_bytes: 0 }
+    }
+
+    /// Returns a running total of the chunks that were copied because a clone shared them.
+    pub(crate) const fn copied_bytes(&self) -> u64 {
+        self.copied_bytes
+    }
+
+    #[inline]
+    fn chunk_mut(&mut self, chunk: usize) -> &mut [Option<T>; CHUNK] {
+        let chunk = &mut self.chunks[chunk];
+        if Arc::strong_count(chunk) > 1 {
+            self.copied_bytes += size_of_val(&**chunk) as u64;
+        }
+        Arc::make_mut(chunk)
     }
 
     #[inline]
@@ -42,7 +57,7 @@ impl<T: Clone> Table<T> {
     #[inline]
     pub(crate) fn get_mut(&mut self, number: u32) -> &mut T {
         let (chunk, at) = split(number);
-        Arc::make_mut(&mut self.chunks[chunk])[at].as_mut().expect("the number is in use")
+        self.chunk_mut(chunk)[at].as_mut().expect("the number is in use")
     }
 
     /// Returns an item for mutation, unless a clone shares its chunk.
@@ -57,12 +72,12 @@ impl<T: Clone> Table<T> {
         while self.chunks.len() <= chunk {
             self.chunks.push(Arc::new([const { None }; CHUNK]));
         }
-        Arc::make_mut(&mut self.chunks[chunk])[at] = Some(item);
+        self.chunk_mut(chunk)[at] = Some(item);
     }
 
     pub(crate) fn take(&mut self, number: u32) -> T {
         let (chunk, at) = split(number);
-        Arc::make_mut(&mut self.chunks[chunk])[at].take().expect("the number is in use")
+        self.chunk_mut(chunk)[at].take().expect("the number is in use")
     }
 }
 

@@ -132,6 +132,11 @@ impl EntryReader {
         Ok(FeedStatus::NeedMore)
     }
 
+    /// Returns the size of the entry that has not fully arrived.
+    pub(super) const fn partial_bytes(&self) -> usize {
+        self.partial.len()
+    }
+
     /// Checks that the stream is complete.
     ///
     /// # Errors

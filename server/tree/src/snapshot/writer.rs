@@ -169,7 +169,8 @@ fn put_node(node: Znode<'_>, path: &mut Vec<u8>, stack: &mut Vec<Parent>, out: &
     node.persisted().encode(out);
     if let Some(directory) = node.directory() {
         path.push(b'/');
-        let (names, ahead) = (directory.names.cursor(), directory.names.cursor());
+        let names = directory.names().cursor();
+        let ahead = names.clone();
         stack.push(Parent { name_offset: path.len(), names, ahead, written: 0 });
     }
 }

@@ -30,8 +30,9 @@ impl Slot {
 
 #[derive(Clone, Copy, Debug)]
 struct Count {
-    parent: Option<Slot>,
-    below: usize,
+    /// The [bytes](Slot::to_bytes) of the parent's slot, which take half the size of an option.
+    parent: [u8; 4],
+    below: u32,
     data_bytes: i64,
 }
 
@@ -45,7 +46,7 @@ impl Descendants {
     /// Allocates a slot for a znode that gets its first child. `parent` is the slot of the znode's
     /// parent, or `None` for the root.
     pub(crate) fn add(&mut self, parent: Option<Slot>) -> Slot {
-        let count = Count { parent, below: 0, data_bytes: 0 };
+        let count = Count { parent: Slot::to_bytes(parent), below: 0, data_bytes: 0 };
         if let Some(slot) = self.free.pop() {
             self.counts[slot.0 as usize] = count;
             return slot;
@@ -90,7 +91,12 @@ impl Descendants {
 
     /// Returns the number of descendants of the znode that owns `slot`.
     pub(crate) fn below(&self, slot: Slot) -> usize {
-        self.counts[slot.0 as usize].below
+        self.counts[slot.0 as usize].below as usize
+    }
+
+    /// Returns the slot of the parent of the znode that owns `slot`.
+    pub(crate) fn above(&self, slot: Slot) -> Option<Slot> {
+        Slot::from_bytes(self.counts[slot.0 as usize].parent)
     }
 
     fn update_ancestors(&mut self, slot: Slot, mut change: impl FnMut(&mut Count)) {
@@ -98,7 +104,7 @@ impl Descendants {
         while let Some(slot) = next {
             let count = &mut self.counts[slot.0 as usize];
             change(count);
-            next = count.parent;
+            next = Slot::from_bytes(count.parent);
         }
     }
 }

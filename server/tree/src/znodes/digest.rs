@@ -49,10 +49,27 @@ pub(crate) fn term(path: &str, content_crc: u32, stat: &StatPersisted) -> u32 {
     crc.finalize()
 }
 
+/// The checksums that the tree stores with a znode.
+#[derive(Clone, Copy, Debug)]
+pub struct Checksums {
+    pub(crate) content_crc: u32,
+    pub(crate) term: u32,
+}
+
+impl Checksums {
+    /// Hashes a znode.
+    #[inline]
+    #[must_use]
+    pub fn of(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> Self {
+        let content_crc = content_crc(path, data);
+        Self { content_crc, term: term(path, content_crc, stat) }
+    }
+}
+
 /// Returns `digest` with one more znode. It gives the digest of a snapshot without its tree.
 #[must_use]
 pub fn add_to_digest(digest: i64, path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> i64 {
-    digest.wrapping_add(i64::from(term(path, content_crc(path, data), stat)))
+    digest.wrapping_add(i64::from(Checksums::of(path, data, stat).term))
 }
 
 /// Replaces the term `before` with `after` in `sum`. A missing znode has the term 0.

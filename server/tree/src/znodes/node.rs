@@ -11,7 +11,9 @@ use jute::data::{Stat, StatPersisted};
 use crate::collections::buffers::Buffer;
 use crate::collections::name_set::{NameCursor, NameSet};
 use crate::collections::pages::Location;
-use crate::znodes::node_map::{Directory, NodeMap};
+use crate::path;
+use crate::znodes::directory::{Directory, SMALL_CHILDREN_MAX};
+use crate::znodes::node_map::{NodeMap, text};
 use crate::znodes::record::Record;
 use crate::znodes::sequence::SEQUENCE_END;
 
@@ -92,7 +94,8 @@ impl<'a> Znode<'a> {
     /// Builds the full path, which is `/` for the root.
     #[must_use]
     pub fn path(self) -> String {
-        [self.map.prefix_of(self.record), text(self.map.name(self.record))].concat()
+        let Some(parent) = self.record.parent() else { return path::ROOT.to_owned() };
+        [&self.map.prefix(parent), text(self.map.name(self.record))].concat()
     }
 
     /// Returns the data. Null data is `None`, which differs from empty data.
@@ -139,7 +142,7 @@ impl<'a> Znode<'a> {
     #[inline]
     #[must_use]
     pub fn num_children(self) -> i32 {
-        self.directory().map_or(0, |directory| length_i32(directory.names.len()))
+        self.directory().map_or(0, |directory| length_i32(directory.len()))
     }
 
     /// Iterates over copies of the names of the children, in order.
@@ -152,12 +155,12 @@ impl<'a> Znode<'a> {
     /// Appends the names of the children to `out` as list elements, in order.
     pub fn encode_children(self, out: &mut BytesMut) {
         if let Some(directory) = self.directory() {
-            directory.names.for_each(|name| Some(name).encode(out));
+            directory.for_each(|name| Some(name).encode(out));
         }
     }
 
     fn names(self) -> NameSet {
-        self.directory().map(|directory| directory.names.clone()).unwrap_or_default()
+        self.directory().map(Directory::names).unwrap_or_default()
     }
 
     /// Returns an immutable view of data that is larger than 512 bytes, without copying it.
@@ -171,10 +174,11 @@ impl<'a> Znode<'a> {
     #[must_use]
     pub fn freeze_children(self) -> NameList {
         let names = self.names();
+        let prefix = self.record.directory().map(|slot| self.map.prefix(slot));
         NameList {
             cursor: names.cursor(),
             len: names.len(),
-            prefix: self.directory().map_or_else(|| self.path().into(), |it| it.prefix.clone()),
+            prefix: prefix.unwrap_or_else(|| self.path().into()),
             bytes: names.name_bytes() + names.len() * CHILD_BYTES,
             version: self.children_version(),
         }
@@ -186,7 +190,10 @@ impl<'a> Znode<'a> {
             czxid: stat.czxid,
             deletions: (stat.cversion != SEQUENCE_END)
                 .then(|| stat.cversion.wrapping_sub(self.num_children())),
-            replaced_bytes: self.directory().map_or(0, |directory| directory.replaced_bytes),
+            copied_bytes: match self.directory() {
+                Some(Directory::Full(full)) => full.names.copied_bytes(),
+                Some(Directory::Small(_)) | None => 0,
+            },
         }
     }
 
@@ -194,7 +201,7 @@ impl<'a> Znode<'a> {
     #[inline]
     #[must_use]
     pub fn name_bytes(self) -> usize {
-        self.directory().map_or(0, |directory| directory.names.name_bytes())
+        self.directory().map_or(0, Directory::name_bytes)
     }
 }
 
@@ -222,11 +229,6 @@ pub(crate) fn visible_stat(stat: &StatPersisted, data: Option<&[u8]>, num_childr
     }
 }
 
-/// Returns a stored name as text.
-pub(crate) fn text(name: &[u8]) -> &str {
-    str::from_utf8(name).expect("a name is the end of a path, after a slash")
-}
-
 /// The most memory that one child takes in a set on average, excluding the text of its name.
 const CHILD_BYTES: usize = 8;
 
@@ -236,7 +238,7 @@ struct ChildrenVersion {
     czxid: i64,
     /// Unknown once the sequence counter has ended.
     deletions: Option<i32>,
-    replaced_bytes: u64,
+    copied_bytes: u64,
 }
 
 /// Returns the size of `data` in bytes, as a number that can be subtracted.
@@ -321,16 +323,16 @@ impl NameList {
 
     fn retained_until(&self, now: Option<ChildrenVersion>) -> usize {
         let then = self.version;
-        // `replaced_bytes` restarts from zero when the znode is recreated or loses all of its
-        // children, so the two values are comparable only if neither can have happened.
+        // `copied_bytes` restarts from zero when the znode is recreated or its directory becomes
+        // small, so the two values are comparable only if neither can have happened.
+        let deletions_max = length_i32(self.len.saturating_sub(SMALL_CHILDREN_MAX));
         let is_same = |now: &ChildrenVersion| {
             let deletions = now.deletions.zip(then.deletions).map(|(a, b)| a.wrapping_sub(b));
-            now.czxid == then.czxid
-                && deletions.is_some_and(|it| (0..length_i32(self.len)).contains(&it))
+            now.czxid == then.czxid && deletions.is_some_and(|it| (0..deletions_max).contains(&it))
         };
         let now = now.filter(is_same);
-        let replaced = now.and_then(|now| now.replaced_bytes.checked_sub(then.replaced_bytes));
-        replaced.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX).min(self.bytes)
+        let copied = now.and_then(|now| now.copied_bytes.checked_sub(then.copied_bytes));
+        copied.and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX).min(self.bytes)
     }
 
     /// Appends the next names to `out` as list elements. Stops when no names are left or `out`

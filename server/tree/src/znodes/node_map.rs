@@ -5,8 +5,8 @@
 //! ```
 //!
 //! A record holds only the last segment of its path. The rest is stored once, in the *directory*
-//! that every znode with children has. A lookup compares the path with both parts, so its cost does
-//! not depend on the depth of the znode.
+//! that every znode with children has. A small directory holds only one more segment, but few of
+//! those follow each other. The cost of a lookup therefore does not depend on the znode's depth.
 
 use std::hash::{BuildHasher, Hasher};
 use std::hint::black_box;
@@ -15,36 +15,18 @@ use std::sync::Arc;
 use foldhash::quality::FixedState;
 
 use crate::collections::buffers::{Buffer, Buffers};
-use crate::collections::name_set::NameSet;
 use crate::collections::pages::{Location, Pages};
 use crate::collections::path_index::PathIndex;
 use crate::collections::table::Table;
-use crate::memory;
 use crate::path;
 use crate::znodes::descendants::Slot;
+use crate::znodes::directory::Directory;
 use crate::znodes::record::{Record, Value};
 
 /// The most paths whose cache misses a prefetch overlaps. A CPU has about that many in flight.
 pub(crate) const PREFETCH_PATHS_MAX: usize = 16;
 
 const CACHE_LINE_BYTES: usize = 64;
-
-/// The children of a znode.
-#[derive(Clone, Debug)]
-pub(crate) struct Directory {
-    /// The part of a child's path that precedes its name.
-    pub(crate) prefix: Arc<str>,
-    pub(crate) names: NameSet,
-    /// A running total of the memory that changes to the names may have copied or released. Its
-    /// increase bounds the memory that only an older clone of the names retains.
-    pub(crate) replaced_bytes: u64,
-}
-
-impl Directory {
-    pub(crate) fn memory_bytes(&self) -> u64 {
-        memory::of_directory(self.prefix.len()) + self.names.memory_bytes()
-    }
-}
 
 /// A persistent map from paths to records. `clone` freezes it.
 #[derive(Clone)]
@@ -55,7 +37,7 @@ pub(crate) struct NodeMap {
     pub(crate) long_names: Table<Arc<[u8]>>,
     /// The large data, which records refer to by number.
     pub(crate) values: Buffers,
-    pub(crate) directories: Table<Arc<Directory>>,
+    pub(crate) directories: Table<Directory>,
     hasher: FixedState,
 }
 
@@ -125,13 +107,28 @@ impl NodeMap {
 
     #[inline]
     fn is_at(&self, record: Record<'_>, path: &[u8]) -> bool {
-        path.strip_suffix(self.name(record)) == Some(self.prefix_of(record).as_bytes())
+        let Some(mut slot) = record.parent() else { return path == path::ROOT.as_bytes() };
+        let mut rest = path.strip_suffix(self.name(record));
+        while let Some(prefix) = rest {
+            let name;
+            (slot, name) = match self.directory(slot) {
+                Directory::Full(full) => return prefix == full.prefix.as_bytes(),
+                Directory::Small(small) => small.place(),
+            };
+            rest = prefix.strip_suffix(b"/").and_then(|path| path.strip_suffix(name));
+        }
+        false
     }
 
-    /// Returns the part of a znode's path that precedes its name. The root's name is empty.
-    #[inline]
-    pub(crate) fn prefix_of(&self, record: Record<'_>) -> &str {
-        record.parent().map_or(path::ROOT, |parent| &self.directory(parent).prefix)
+    /// Returns the part of the paths in a directory that precedes the names.
+    pub(crate) fn prefix(&self, slot: Slot) -> Arc<str> {
+        match self.directory(slot) {
+            Directory::Full(full) => full.prefix.clone(),
+            Directory::Small(small) => {
+                let (above, name) = small.place();
+                [&self.prefix(above), text(name), "/"].concat().into()
+            }
+        }
     }
 
     #[inline]
@@ -162,4 +159,9 @@ impl NodeMap {
             }
         })
     }
+}
+
+/// Returns a stored name as text.
+pub(crate) fn text(name: &[u8]) -> &str {
+    str::from_utf8(name).expect("a name is the end of a path, after a slash")
 }

@@ -8,15 +8,19 @@ use std::sync::Arc;
 use jute::data::StatPersisted;
 
 use crate::collections::buffers::BufferPool;
-use crate::collections::name_block::NAME_BYTES_MAX;
+use crate::collections::name_block::{NAME_BYTES_MAX, NameBlock};
 use crate::collections::name_set::{Name, NameSet};
 use crate::collections::pages::{self, Compacted, Location, PageAllocator};
 use crate::collections::table::Numbers;
 use crate::memory;
 use crate::path;
 use crate::znodes::descendants::{Descendants, Slot};
+use crate::znodes::digest::Checksums;
+use crate::znodes::directory::{
+    self, Directory, FullDirectory, SMALL_CHILDREN_MAX, SmallDirectory,
+};
 use crate::znodes::large_znodes::{LargeZnodes, ZnodePart};
-use crate::znodes::node_map::{Directory, NodeMap};
+use crate::znodes::node_map::NodeMap;
 use crate::znodes::record::{self, INLINE_DATA_BYTES_MAX, Metadata, Value};
 use crate::znodes::{digest, node};
 
@@ -31,12 +35,11 @@ const BUFFER_STEPS: (usize, usize) = (2, 64 << 10);
 /// The same limits for [`NodeStore::reclaim`]. Either takes about a millisecond.
 const RECLAIM_STEPS: (usize, usize) = (2048, 4 << 20);
 
-/// The memory of the branches that one change copies while a clone shares a set of names.
-const COPIED_BRANCH_BYTES: u64 = 1024;
-
 /// The fields of a new znode, from a create transaction or a snapshot.
 pub(crate) struct NewNode<'a> {
     pub(crate) path: &'a str,
+    /// The offset of the name in the path. The root's name is empty.
+    pub(crate) name_offset: usize,
     /// The [hash](NodeMap::hash) of the path.
     pub(crate) hash: u64,
     /// The [directory](NodeStore::open_directory) of the parent, or `None` for the root.
@@ -60,6 +63,8 @@ pub(crate) struct NodeStore {
     data_size: u64,
     /// The memory of the long names, the large data and the directories.
     heap_bytes: u64,
+    /// A running total of the directories and names that changes have left to frozen trees.
+    copied_bytes: u64,
     /// The record that is being written.
     scratch: Vec<u8>,
 }
@@ -85,6 +90,7 @@ impl NodeStore {
             ascii_offset: digest::AsciiOffset::default(),
             data_size: 0,
             heap_bytes: 0,
+            copied_bytes: 0,
             scratch: Vec::new(),
         }
     }
@@ -117,6 +123,17 @@ impl NodeStore {
         self.allocator.retained_bytes() + self.value_pool.released_bytes()
     }
 
+    /// Returns the memory of the index and the directories. A write copies the parts of them that a
+    /// frozen tree shares.
+    pub(crate) const fn lookup_bytes(&self) -> u64 {
+        self.memory_bytes() - self.allocator.record_bytes() - self.value_pool.used_bytes()
+    }
+
+    /// Returns a running total of those copies.
+    pub(crate) const fn copied_bytes(&self) -> u64 {
+        self.copied_bytes + self.map.index.copied_bytes() + self.map.directories.copied_bytes()
+    }
+
     /// Returns the directory of the znode `path`, which is at `at`. It is created if it is missing,
     /// so the caller must add a child.
     #[inline]
@@ -127,46 +144,106 @@ impl NodeStore {
     fn create_directory(&mut self, at: Location, path: &str) -> Slot {
         let metadata = self.record(at).metadata();
         let slot = self.descendants.add(metadata.parent);
-        let prefix = if path == path::ROOT { path.into() } else { [path, "/"].concat().into() };
-        let directory = Directory { prefix, names: NameSet::default(), replaced_bytes: 0 };
+        let directory = match metadata.parent.zip(directory::small_name(path)) {
+            Some((above, name)) => Directory::Small(SmallDirectory::new(above, name, [])),
+            None => {
+                let prefix = [if path == path::ROOT { "" } else { path }, "/"].concat().into();
+                Directory::Full(Arc::new(FullDirectory { prefix, names: NameSet::default() }))
+            }
+        };
         self.heap_bytes += directory.memory_bytes();
-        self.map.directories.set(slot.number(), Arc::new(directory));
+        self.map.directories.set(slot.number(), directory);
         self.set_metadata(at, &Metadata { directory: Some(slot), ..metadata });
         slot
     }
 
-    /// Changes the names in a directory. `change` returns the size of the leaf that it replaced.
+    /// Adds a name to a directory.
     #[inline]
-    pub(crate) fn change_names(&mut self, slot: Slot, change: impl FnOnce(&mut NameSet) -> usize) {
-        let directory = Arc::make_mut(self.map.directories.get_mut(slot.number()));
-        self.heap_bytes -= directory.names.memory_bytes();
+    pub(crate) fn add_name(&mut self, slot: Slot, name: &Name<'_>) {
+        if let Directory::Small(small) = self.directory(slot)
+            && let Some(larger) = small.with(name)
+        {
+            return self.replace_directory(slot, Directory::Small(larger));
+        }
+        self.change_names(slot, |names| names.insert(name));
+    }
+
+    /// Adds names to a directory that is not small.
+    pub(crate) fn add_names(&mut self, slot: Slot, block: &NameBlock) {
+        self.change_names(slot, |names| names.insert_block(block));
+    }
+
+    /// Removes a name from the directory of the znode `path`.
+    fn remove_name(&mut self, slot: Slot, path: &str, name: &[u8]) {
+        if let Directory::Small(small) = self.directory(slot) {
+            return self.replace_directory(slot, Directory::Small(small.without(name)));
+        }
+        self.change_names(slot, |names| names.remove(name));
+        if self.directory(slot).len() <= SMALL_CHILDREN_MAX
+            && let Some(own_name) = directory::small_name(path)
+            && let Some(above) = self.descendants.above(slot)
+        {
+            let mut names = Vec::new();
+            self.directory(slot).for_each(|name| names.push(name.to_vec()));
+            if names.iter().all(|name| name.len() <= NAME_BYTES_MAX) {
+                let small = SmallDirectory::new(above, own_name, names.iter().map(Vec::as_slice));
+                self.replace_directory(slot, Directory::Small(small));
+            }
+        }
+    }
+
+    fn replace_directory(&mut self, slot: Slot, new: Directory) {
+        let directory = self.map.directories.get_mut(slot.number());
+        self.copied_bytes += directory.shared_bytes();
+        self.heap_bytes = self.heap_bytes + new.memory_bytes() - directory.memory_bytes();
+        *directory = new;
+    }
+
+    /// Changes the names in a directory, which is no longer small afterwards.
+    #[inline]
+    fn change_names(&mut self, slot: Slot, change: impl FnOnce(&mut NameSet)) {
+        if let small @ Directory::Small(_) = self.directory(slot) {
+            let full = FullDirectory { prefix: self.prefix(slot), names: small.names() };
+            self.replace_directory(slot, Directory::Full(Arc::new(full)));
+        }
+        let directory = self.map.directories.get_mut(slot.number());
+        self.copied_bytes += directory.shared_bytes();
+        let Directory::Full(full) = directory else { unreachable!("a small one was replaced") };
+        let FullDirectory { prefix, names } = Arc::make_mut(full);
         let list_bytes = |names: &NameSet| names.name_bytes() + 4 * names.len();
-        let old = list_bytes(&directory.names);
-        directory.replaced_bytes += COPIED_BRANCH_BYTES + change(&mut directory.names) as u64;
-        self.heap_bytes += directory.names.memory_bytes();
+        let old_list_bytes = list_bytes(names);
+        let old_copied_bytes = names.copied_bytes();
+        self.heap_bytes -= names.memory_bytes();
+        change(names);
+        self.heap_bytes += names.memory_bytes();
+        self.copied_bytes += names.copied_bytes() - old_copied_bytes;
         // The prefix is the path and a slash, and the root's path counts as empty.
-        let path = directory.prefix.strip_suffix('/').unwrap_or_default();
-        self.large.resize(ZnodePart::ChildList, path, old, list_bytes(&directory.names));
+        let path = prefix.strip_suffix('/').unwrap_or_default();
+        self.large.resize(ZnodePart::ChildList, path, old_list_bytes, list_bytes(names));
     }
 
     /// Inserts a znode whose path is free, without changing the parent's Stat.
     pub(crate) fn insert(&mut self, new: &NewNode<'_>) {
-        let (at, name) = self.insert_unlisted(new);
+        let checksums = Checksums::of(new.path, new.data, &new.stat);
+        let (at, name) = self.insert_unlisted(new, checksums);
         self.map.index.insert(new.hash as u32, at);
         if let Some(parent) = new.parent {
-            self.change_names(parent, |names| names.insert(&name));
+            self.add_name(parent, &name);
         }
     }
 
     /// Like [`insert`](Self::insert), but the caller must add the name to the parent's directory,
     /// and [index](Self::index_batch) the record before any record moves.
-    pub(crate) fn insert_unlisted<'a>(&mut self, new: &NewNode<'a>) -> (Location, Name<'a>) {
-        let NewNode { path, hash, parent, data, acl, stat } = *new;
-        let offset = parent.map_or(path.len(), |parent| self.directory(parent).prefix.len());
-        let name = self.store_name(&path.as_bytes()[offset..]);
+    pub(crate) fn insert_unlisted<'a>(
+        &mut self,
+        new: &NewNode<'a>,
+        checksums: Checksums,
+    ) -> (Location, Name<'a>) {
+        let NewNode { path, name_offset, hash, parent, data, acl, stat } = *new;
+        let name = self.store_name(&path.as_bytes()[name_offset..]);
         let stored = data.map(|data| self.store_data(data));
-        let (hash, content_crc) = (hash as u32, digest::content_crc(path, data));
-        let term = digest::term(path, content_crc, &stat);
+        let hash = hash as u32;
+        let Checksums { content_crc, term } = checksums;
         let metadata = Metadata { hash, parent, directory: None, content_crc, term, acl, stat };
         record::encode(&metadata, name, stored, &mut self.scratch);
         let at = self.allocator.append(&mut self.map.pages, &self.scratch);
@@ -212,13 +289,12 @@ impl NodeStore {
         self.data_size -= path.len() as u64 + data_bytes.cast_unsigned();
         self.descendants.child_removed(parent, data_bytes);
         self.large.resize(ZnodePart::Value, path, data_bytes as usize, 0);
-        let name = &path.as_bytes()[self.directory(parent).prefix.len()..];
-        self.change_names(parent, |names| names.remove(name));
-        if self.directory(parent).names.len() == 0 {
+        let parent_path = path::parent(path).expect("the root is never removed");
+        self.remove_name(parent, parent_path, &path.as_bytes()[path::name_offset(parent_path)..]);
+        if self.directory(parent).len() == 0 {
             self.heap_bytes -= self.map.directories.take(parent.number()).memory_bytes();
             self.descendants.remove(parent);
-            let at = path::parent(path).and_then(|path| self.locate(path));
-            let at = at.expect("every znode but the root has a parent");
+            let at = self.locate(parent_path).expect("every znode but the root has a parent");
             self.set_metadata(at, &Metadata { directory: None, ..self.record(at).metadata() });
         }
         metadata

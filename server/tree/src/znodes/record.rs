@@ -45,8 +45,8 @@ const NULL_DATA: u8 = 1 << 6;
 /// frozen trees share, and which a change to the Stat does not copy.
 pub(crate) const INLINE_DATA_BYTES_MAX: usize = 512;
 
-/// A record with fewer bytes of name and data always has the `MODIFIED` group. A setData adds
-/// this group even at the memory limit, so small records include it from the start.
+/// A record with fewer bytes of name and data has the `MODIFIED` group, unless it has the `PARENT`
+/// group. A setData adds it even at the memory limit, so small records include it from the start.
 const SMALL_CONTENT_BYTES: usize = 64;
 
 /// A znode's name or data.
@@ -117,9 +117,11 @@ pub(crate) fn encode(
     let Metadata { hash, parent, directory, content_crc, term, acl, stat } = metadata;
     let (name_bytes, data_bytes) = (name.stored_bytes(), data.map_or(0, Value::stored_bytes));
     let is_modified = (stat.mzxid, stat.mtime_ms, stat.version) != (stat.czxid, stat.ctime_ms, 0);
+    let is_parent = (stat.pzxid, stat.cversion, *directory) != (stat.czxid, 0, None);
+    let is_small = name_bytes + data_bytes < SMALL_CONTENT_BYTES && !is_parent;
     let flag = |flag, is_set| if is_set { flag } else { 0 };
-    let flags = flag(MODIFIED, is_modified || name_bytes + data_bytes < SMALL_CONTENT_BYTES)
-        | flag(PARENT, (stat.pzxid, stat.cversion, *directory) != (stat.czxid, 0, None))
+    let flags = flag(MODIFIED, is_modified || is_small)
+        | flag(PARENT, is_parent)
         | flag(ACL, (*acl, stat.aversion) != (acl_table::OPEN, 0))
         | flag(OWNER, stat.ephemeral_owner != 0)
         | flag(SHARED_NAME, matches!(name, Value::Shared(_)))
@@ -255,6 +257,11 @@ impl<'a> Record<'a> {
     #[inline(always)]
     pub(crate) fn acl(self) -> i64 {
         if self.has(ACL) { self.metadata().acl } else { acl_table::OPEN }
+    }
+
+    /// Whether the record keeps its size when it gets a directory.
+    pub(crate) fn has_room_for_directory(self) -> bool {
+        self.has(PARENT)
     }
 
     #[inline(always)]

@@ -5,6 +5,7 @@
 mod support;
 
 mod cost;
+mod directories;
 mod golden;
 mod initial;
 mod model;
