@@ -341,7 +341,9 @@ impl<S: CoreSink> Peers<S> {
                 self.quorum.dial(link, leader, address.unwrap_or_default());
             }
             PeerTask::Send { link, message } => self.quorum.send(link, &message),
-            PeerTask::SendSnapshot { link, to, tree } => self.quorum.send_snapshot(link, to, *tree),
+            PeerTask::SendSnapshot { link, to, tree, is_compressed } => {
+                self.quorum.send_snapshot(link, to, *tree, is_compressed);
+            }
             PeerTask::Flush { link } => self.quorum.flush(link),
             PeerTask::Close { link, reason } => {
                 self.security.record_failure(&reason);

@@ -142,6 +142,7 @@ const PURE: &[Pure] = &[
             "zab",
             "bytes",
             "secrecy",
+            "snap",
             "thiserror",
         ],
     },

@@ -13,8 +13,6 @@ use zab::Zxid;
 #[derive(Debug)]
 pub struct SnapshotJob {
     writer: SnapshotWriter,
-    /// The zxid after which a learner still needs the log. Those entries are not purged.
-    retain_after: Option<Zxid>,
     // Keeps `SnapshotTracker::is_running` true until the job is dropped.
     _running: Arc<()>,
 }
@@ -44,12 +42,13 @@ impl SnapshotTracker {
 
     pub(crate) fn begin(
         &mut self,
-        writer: SnapshotWriter,
+        mut writer: SnapshotWriter,
         retain_after: Option<Zxid>,
     ) -> SnapshotJob {
         let running = Arc::new(());
         self.0 = Arc::downgrade(&running);
-        SnapshotJob { writer, retain_after, _running: running }
+        writer.retain_after = retain_after;
+        SnapshotJob { writer, _running: running }
     }
 }
 
@@ -117,7 +116,7 @@ impl Housekeeper {
         };
         // Purge even after a failed write, because an earlier purge may have failed and left old
         // files.
-        let removed = self.maintenance.remove_old(self.snapshots_max, job.retain_after);
+        let removed = self.maintenance.remove_old(self.snapshots_max, job.writer.retain_after);
         drop(job);
         SnapshotStep::Done(SnapshotResult { written, removed })
     }

@@ -22,6 +22,8 @@
 
 pub mod wire;
 
+mod tree_stream;
+
 mod link_queue;
 mod link_reader;
 
@@ -63,6 +65,7 @@ pub use standby::{
 };
 pub use startup_recovery::{open_store, saved_passwords, saved_trust};
 pub use stream::{Stream, Wait};
+pub use tree_stream::{BlockError, TreeStream};
 pub use volume_check::{VolumeAnswer, VolumeCheck, VolumeStart, VolumeState};
 pub use volume_marker::{MarkerFile, VolumeMarker};
 pub use vote_right::{Autocreate, Files, vote_right};

@@ -8,13 +8,14 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
 use jute::Encode;
+use jute::quorum::{PacketType, QuorumPacket};
 use replica::PeerMessage;
 use store::EnsembleId;
 use tree::FrozenTree;
-use tree::snapshot::TreeWriter;
-use zab::{Message, Zxid};
+use zab::Zxid;
 
-use crate::wire::{self, RemoteRole, SNAPSHOT_END};
+use crate::tree_stream::TreeStream;
+use crate::wire::{self, COMPRESSED_SNAPSHOT, RemoteRole, SNAPSHOT_END};
 
 /// The capacity above which a sent buffer is freed instead of reused.
 const SPARE_BYTES_MAX: usize = 1024 * 1024;
@@ -68,7 +69,7 @@ pub struct LinkQueue {
 enum Item {
     /// Encoded packets, and their number.
     Packets(BytesMut, u64),
-    Tree(Box<TreeWriter>),
+    Tree(Box<TreeStream>),
     Flush,
 }
 
@@ -78,7 +79,7 @@ pub enum Outgoing {
     /// Encoded packets. Call [`LinkQueue::mark_sent`] as they are written.
     Packets(BytesMut),
     /// A snapshot, which the caller encodes as it sends it.
-    Tree(Box<TreeWriter>),
+    Tree(Box<TreeStream>),
     /// Everything before this point has been sent. Report `Input::Flushed` to the core.
     Flushed,
 }
@@ -159,10 +160,11 @@ impl LinkQueue {
     }
 
     /// Queues SNAP, the tree and the end marker.
-    pub fn push_snapshot(&mut self, to: Zxid, tree: FrozenTree) {
-        let (announced, remote) = (PeerMessage::Zab(Message::snap(to)), self.remote);
-        self.push(1, |out| wire::encode(&announced, remote, out));
-        self.items.push_back(Item::Tree(Box::new(TreeWriter::new(tree))));
+    pub fn push_snapshot(&mut self, to: Zxid, tree: FrozenTree, is_compressed: bool) {
+        let data = is_compressed.then_some(COMPRESSED_SNAPSHOT);
+        let packet = QuorumPacket { data, ..QuorumPacket::bare(PacketType::Snap, to.0) };
+        self.push(1, |out| packet.encode(out));
+        self.items.push_back(Item::Tree(Box::new(TreeStream::new(tree, is_compressed))));
         self.push(1, |out| SNAPSHOT_END.encode(out));
     }
 
@@ -201,6 +203,7 @@ impl LinkQueue {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use zab::Message;
 
     use super::*;
 

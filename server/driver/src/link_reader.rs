@@ -10,6 +10,7 @@ use tree::DataTree;
 use tree::snapshot::{FeedStatus, SnapshotError, TreeReader};
 use zab::{LinkId, Message, RunKind, Zxid};
 
+use crate::tree_stream::{BlockError, take_block};
 use crate::wire::{self, Received, RemoteRole, SNAPSHOT_END, SNAPSHOT_END_LEN};
 
 /// The size from which an incomplete packet counts as progress. A learner that waits for its
@@ -50,7 +51,7 @@ pub enum SnapshotPart {
 #[derive(Debug)]
 enum Expecting {
     Packets,
-    Tree { to: Zxid, reader: Box<TreeReader> },
+    Tree { to: Zxid, reader: Box<TreeReader>, is_compressed: bool },
     TreeEnd { to: Zxid, tree: Box<DataTree> },
 }
 
@@ -63,6 +64,9 @@ pub enum LinkDecodeError {
     /// A snapshot is invalid.
     #[error(transparent)]
     Tree(#[from] SnapshotError),
+    /// A compressed snapshot is invalid.
+    #[error(transparent)]
+    Block(#[from] BlockError),
     /// A learner sent a snapshot, which only a leader may do.
     #[error("a learner sent a snapshot")]
     SnapshotFromLearner,
@@ -138,20 +142,26 @@ impl LinkReader {
     ) -> Result<Step, LinkDecodeError> {
         match std::mem::replace(&mut self.expecting, Expecting::Packets) {
             Expecting::Packets => self.packet(buffer, inputs),
-            Expecting::Tree { to, mut reader } => match reader.feed(buffer)? {
-                FeedStatus::NeedMore => {
-                    self.snapshot_parts.push(SnapshotPart::Bytes(buffer.split().freeze()));
-                    self.expecting = Expecting::Tree { to, reader };
-                    Ok(Step::NeedMore)
+            Expecting::Tree { to, mut reader, is_compressed } => {
+                let mut block = if is_compressed { take_block(buffer)? } else { None };
+                if is_compressed && block.is_none() || !is_compressed && buffer.is_empty() {
+                    self.expecting = Expecting::Tree { to, reader, is_compressed };
+                    return Ok(Step::NeedMore);
                 }
-                FeedStatus::Done { consumed } => {
-                    let rest = buffer.split_to(consumed).freeze();
-                    self.snapshot_parts.push(SnapshotPart::Bytes(rest));
-                    let tree = Box::new(reader.finish(to.0)?);
-                    self.expecting = Expecting::TreeEnd { to, tree };
-                    Ok(Step::Again)
-                }
-            },
+                let bytes = block.as_mut().unwrap_or(buffer);
+                let status = reader.feed(bytes)?;
+                let consumed;
+                (consumed, self.expecting) = match status {
+                    FeedStatus::NeedMore => {
+                        (bytes.len(), Expecting::Tree { to, reader, is_compressed })
+                    }
+                    FeedStatus::Done { consumed } => {
+                        (consumed, Expecting::TreeEnd { to, tree: Box::new(reader.finish(to.0)?) })
+                    }
+                };
+                self.snapshot_parts.push(SnapshotPart::Bytes(bytes.split_to(consumed).freeze()));
+                Ok(Step::Again)
+            }
             Expecting::TreeEnd { to, tree } if buffer.len() < SNAPSHOT_END_LEN => {
                 self.expecting = Expecting::TreeEnd { to, tree };
                 Ok(Step::NeedMore)
@@ -233,10 +243,10 @@ impl LinkReader {
                 }
                 inputs.push(Input::Message { link: self.link, message });
             }
-            Received::Snapshot { to } if self.remote == RemoteRole::Leader => {
+            Received::Snapshot { to, is_compressed } if self.remote == RemoteRole::Leader => {
                 self.snapshot_parts.push(SnapshotPart::Start(to));
                 let reader = Box::new(TreeReader::new(self.hash_seed));
-                self.expecting = Expecting::Tree { to, reader };
+                self.expecting = Expecting::Tree { to, reader, is_compressed };
             }
             Received::Snapshot { .. } => return Err(LinkDecodeError::SnapshotFromLearner),
         }

@@ -40,6 +40,9 @@ pub enum RemoteRole {
     Learner,
 }
 
+/// The data of a SNAP whose tree is compressed.
+pub(crate) const COMPRESSED_SNAPSHOT: &[u8] = b"snappy";
+
 /// A decoded packet.
 #[derive(Debug)]
 pub enum Received {
@@ -49,6 +52,8 @@ pub enum Received {
     Snapshot {
         /// The zxid of the snapshot.
         to: Zxid,
+        /// Whether the tree is in compressed blocks.
+        is_compressed: bool,
     },
 }
 
@@ -439,7 +444,12 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
         }
         PacketType::Diff => Message::Diff { to: zxid },
         PacketType::Trunc => Message::Trunc { to: zxid },
-        PacketType::Snap => return Ok(Received::Snapshot { to: zxid }),
+        PacketType::Snap => {
+            return Ok(Received::Snapshot {
+                to: zxid,
+                is_compressed: bytes == COMPRESSED_SNAPSHOT,
+            });
+        }
         PacketType::Proposal => Message::Propose { zxid, payload: payload() },
         PacketType::Ack => Message::Ack { zxid },
         PacketType::Commit => Message::Commit { zxid },

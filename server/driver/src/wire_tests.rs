@@ -249,7 +249,7 @@ fn snap_packet_announces_a_tree() {
     let bytes = encoded(&message, RemoteRole::Learner);
     assert_eq!(bytes, bytes_of("0000000f 0000000000000009 ffffffff ffffffff"));
     let read = decode(&bytes, RemoteRole::Leader).unwrap();
-    assert!(matches!(read, Received::Snapshot { to: Zxid(9) }), "{read:?}");
+    assert!(matches!(read, Received::Snapshot { to: Zxid(9), .. }), "{read:?}");
 }
 
 #[test]

@@ -315,6 +315,8 @@ pub enum PeerTask {
         to: Zxid,
         /// The tree to send.
         tree: Box<FrozenTree>,
+        /// Whether the link has [`zab::Capabilities::COMPRESSED_SNAP`].
+        is_compressed: bool,
     },
     /// Requests `Input::Flushed` once everything queued on the link so far has been sent. No input
     /// follows if the link goes down first.

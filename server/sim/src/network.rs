@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use driver::wire::RemoteRole;
 use driver::{ElectionQueue, EnsembleIdCheck, LinkDecodeError, LinkQueue, LinkReader, Outgoing};
 use replica::Input;
-use tree::snapshot::{Progress, TreeWriter};
+use tree::snapshot::Progress;
 use zab::LinkId;
 
 use crate::history::NodeId;
@@ -65,7 +65,7 @@ pub(crate) struct Channel {
     /// The bytes in the sender's socket buffer, and whether they belong to a snapshot.
     socket: (BytesMut, bool),
     /// The rest of the snapshot that is being sent.
-    tree: Option<Box<TreeWriter>>,
+    tree: Option<Box<driver::TreeStream>>,
     /// Whether the sender closes the link after its queued data.
     is_ending: bool,
     /// Whether the sender is gone.

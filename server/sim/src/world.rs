@@ -530,6 +530,7 @@ fn new_host(
         capabilities: zab::Capabilities::LEASES
             .union(zab::Capabilities::LEASE_UPDATES)
             .union(zab::Capabilities::CONDITIONS)
+            .union(zab::Capabilities::COMPRESSED_SNAP)
             .union(zab::Capabilities::EARLY_COMMIT),
         history_bytes_max: profile.history_bytes_max,
         epoch_length_max: profile.epoch_length_max,

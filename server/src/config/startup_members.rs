@@ -330,6 +330,7 @@ impl Config {
             capabilities: zab::Capabilities::LEASES
                 .union(zab::Capabilities::LEASE_UPDATES)
                 .union(zab::Capabilities::CONDITIONS)
+                .union(zab::Capabilities::COMPRESSED_SNAP)
                 .union(
                     // A standby has stricter checks of its own, and counts toward no quorum.
                     if self.follows_source() {

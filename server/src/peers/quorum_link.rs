@@ -8,17 +8,17 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf, BufMut, BytesMut};
 use driver::wire::{self, Received, RemoteRole};
-use driver::{LinkQueue, LinkReader, Outgoing};
+use driver::{LinkQueue, LinkReader, Outgoing, TreeStream};
 use futures::future::poll_immediate;
 use jute::quorum;
 use replica::{Input, PeerMessage};
-use store::{EnsembleId, Maintenance};
+use store::{EnsembleId, Maintenance, SpoolReader};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
-use tree::{FrozenTree, TreeWriter};
+use tree::FrozenTree;
 use zab::{LinkId, Membership, Message, ServerId, Zxid};
 
 use crate::monitoring::status;
@@ -229,8 +229,8 @@ impl Link {
         queue.take_next()
     }
 
-    pub(super) fn push_snapshot(&self, to: Zxid, tree: FrozenTree) {
-        self.queue.borrow_mut().push_snapshot(to, tree);
+    pub(super) fn push_snapshot(&self, to: Zxid, tree: FrozenTree, is_compressed: bool) {
+        self.queue.borrow_mut().push_snapshot(to, tree, is_compressed);
         self.wake.notify_one();
     }
 
@@ -401,12 +401,13 @@ async fn send(
 
 async fn write_tree(
     writer: &mut Writer<impl AsyncWrite + Unpin>,
-    tree: Box<TreeWriter>,
+    tree: Box<TreeStream>,
     files: &Maintenance,
     stall_timeout: Duration,
     on_sent: impl Fn(usize),
 ) -> io::Result<()> {
-    let mut spool = Spool::start(Some(tree), files.clone())?;
+    let reader = SpoolReader::Learner(tree.zxid());
+    let mut spool = Spool::start(Some(tree), files.clone(), reader)?;
     while let Some(mut chunk) = spool.next().await? {
         write_all(writer, &mut chunk, stall_timeout, &on_sent).await?;
         // Let other tasks run between two chunks.

@@ -222,9 +222,9 @@ impl QuorumLinks {
     }
 
     /// Queues SNAP, the tree and the end marker. Later messages follow them.
-    pub fn send_snapshot(&self, link: LinkId, to: Zxid, tree: FrozenTree) {
+    pub fn send_snapshot(&self, link: LinkId, to: Zxid, tree: FrozenTree, is_compressed: bool) {
         if let Some(link) = self.shared.links.borrow().get(&link) {
-            link.push_snapshot(to, tree);
+            link.push_snapshot(to, tree, is_compressed);
         }
     }
 

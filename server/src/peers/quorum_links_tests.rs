@@ -251,6 +251,10 @@ fn cancelled_dial_reports_nothing() {
 
 #[test]
 fn snapshot_arrives_complete_and_in_order() {
+    [false, true].into_iter().for_each(transfer_snapshot);
+}
+
+fn transfer_snapshot(is_compressed: bool) {
     run(async {
         let ((leader, leader_sink), (_learner, learner_sink), accepted) = pair().await;
         let mut tree = DataTree::new(3);
@@ -258,7 +262,7 @@ fn snapshot_arrives_complete_and_in_order() {
         tree.set_config(&text, 5, 0);
         let to = Zxid(77);
         leader.send(accepted, &commit(1));
-        leader.send_snapshot(accepted, to, tree.freeze());
+        leader.send_snapshot(accepted, to, tree.freeze(), is_compressed);
         leader.send(accepted, &commit(2));
         tree.set_config(b"changed meanwhile", 6, 0);
         assert_eq!(learner_sink.commit(DIALED).await, 1);
@@ -277,7 +281,7 @@ fn snapshot_arrives_complete_and_in_order() {
 fn snapshot_has_the_bytes_that_zookeeper_expects() {
     run(async {
         let ((leader, _), mut socket, link) = leader_and_socket(limits()).await;
-        leader.send_snapshot(link, Zxid(0x1_0000_0005), DataTree::new(3).freeze());
+        leader.send_snapshot(link, Zxid(0x1_0000_0005), DataTree::new(3).freeze(), false);
         leader.close(link, "done");
         let mut all = Vec::new();
         socket.read_to_end(&mut all).await.unwrap();

@@ -8,12 +8,13 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use driver::TreeStream;
 use store::formats::SnapshotChunks;
-use store::{Maintenance, SpoolFile};
+use store::{Maintenance, SpoolFile, SpoolReader};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, Receiver, Sender};
+use tree::MemoryPressure;
 use tree::snapshot::Progress;
-use tree::{MemoryPressure, TreeWriter};
 
 /// The size of a chunk. A learner decodes one in well under a millisecond.
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -43,7 +44,7 @@ impl Encoder for SnapshotChunks {
 }
 
 /// The tree without the header and the checksums of a file, as a learner receives it.
-impl Encoder for Option<Box<TreeWriter>> {
+impl Encoder for Option<Box<TreeStream>> {
     fn next_chunk(&mut self) -> Option<Bytes> {
         let mut chunk = BytesMut::new();
         if self.as_mut()?.next_chunk(CHUNK_BYTES, &mut chunk) == Progress::Done {
@@ -68,10 +69,14 @@ pub(crate) struct Spool {
 
 impl Spool {
     /// Starts a thread that encodes at the priority of the calling thread.
-    pub(crate) fn start(encoder: impl Encoder, files: Maintenance) -> io::Result<Self> {
+    pub(crate) fn start(
+        encoder: impl Encoder,
+        files: Maintenance,
+        reader: SpoolReader,
+    ) -> io::Result<Self> {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let thread = thread::Builder::new().name("spool".to_owned()).spawn(move || {
-            if let Err(error) = encode(encoder, &files, &sender) {
+            if let Err(error) = encode(encoder, || SpoolFile::create(&files, reader), &sender) {
                 drop(sender.blocking_send(Err(error)));
             }
         })?;
@@ -86,7 +91,11 @@ impl Spool {
 }
 
 /// Returns when the reader has been sent the end, or is gone.
-fn encode(mut encoder: impl Encoder, files: &Maintenance, sender: &Sender<Next>) -> io::Result<()> {
+fn encode(
+    mut encoder: impl Encoder,
+    create_file: impl Fn() -> store::Result<SpoolFile>,
+    sender: &Sender<Next>,
+) -> io::Result<()> {
     let mut file: Option<SpoolFile> = None;
     loop {
         if file.as_ref().map_or(Ok(false), SpoolFile::must_be_freed).map_err(io::Error::other)? {
@@ -111,7 +120,7 @@ fn encode(mut encoder: impl Encoder, files: &Maintenance, sender: &Sender<Next>)
                 thread::park_timeout(CHECK_INTERVAL);
             }
             Err(TrySendError::Full(())) => {
-                if spool_chunk(&mut encoder, files, &mut file).map_err(io::Error::other)? {
+                if spool_chunk(&mut encoder, &create_file, &mut file).map_err(io::Error::other)? {
                     continue;
                 }
                 if pressure == MemoryPressure::WritesWait {
@@ -131,14 +140,14 @@ fn encode(mut encoder: impl Encoder, files: &Maintenance, sender: &Sender<Next>)
 /// Appends the next chunk to `file`. Returns false if the volume has no space.
 fn spool_chunk(
     encoder: &mut impl Encoder,
-    files: &Maintenance,
+    create_file: impl Fn() -> store::Result<SpoolFile>,
     file: &mut Option<SpoolFile>,
 ) -> store::Result<bool> {
     let file = match file {
         Some(file) => file,
         None => {
             tracing::info!("memory is short, so the unsent part of a snapshot moves to the disk");
-            file.insert(SpoolFile::create(files)?)
+            file.insert(create_file()?)
         }
     };
     if !file.has_space()? {
@@ -168,7 +177,7 @@ mod tests {
         (1..=200).for_each(|zxid| drop(testkit::txns::create(&mut tree, Zxid(zxid), 10_000)));
         let chunks = || SnapshotChunks::new(tree.freeze(), Zxid(tree.last_zxid()));
         let whole = chunks().flatten().collect();
-        let spool = Spool::start(chunks(), store.maintenance()).unwrap();
+        let spool = Spool::start(chunks(), store.maintenance(), SpoolReader::Backup).unwrap();
         (tree, whole, spool)
     }
 

@@ -104,7 +104,7 @@ pub use empty_snapshot::trust_empty_snapshot;
 pub use error::{ADVICE, Defect, Error, FORGET_COMMAND, Result};
 pub use log::needed_files::{EMPTIED_WAIT, OPEN_LOGS_MIN, open_logs_max};
 pub use maintenance::retention::SNAPSHOTS_MIN;
-pub use maintenance::spool_file::SpoolFile;
+pub use maintenance::spool_file::{SpoolFile, SpoolReader};
 pub use maintenance::{Maintenance, Removed, SnapshotOutcome, SnapshotProgress, SnapshotWriter};
 pub use options::{EmptyDir, Options};
 pub use received_snapshot::{OfferedSnapshot, ReceivedSnapshot};

@@ -119,6 +119,8 @@ pub struct SnapshotWriter {
     pub(crate) writing: Option<Box<PendingSnapshot>>,
     /// Whether a step has purged. No further file becomes obsolete until this snapshot is complete.
     pub(crate) has_purged: bool,
+    /// The zxid after which a learner still needs the log.
+    pub retain_after: Option<Zxid>,
 }
 
 /// The result of one [`SnapshotWriter::step`].
@@ -189,7 +191,7 @@ impl SnapshotWriter {
         let writing = match &mut self.writing {
             Some(writing) => writing,
             None => {
-                purge_if_low_on_space(&self.files, &self.history_generation)?;
+                purge_if_low_on_space(&self.files, &self.history_generation, self.retain_after)?;
                 let tree = *self.tree.take().expect("no step follows a failed one");
                 let writing = PendingSnapshot::begin(
                     &self.files,
@@ -207,7 +209,7 @@ impl SnapshotWriter {
             if !self.has_purged && is_nearly_full(&self.files, Dir::Data, 0)? {
                 self.has_purged = true;
                 self.files.note_full(Dir::Data);
-                purge_all_but_newest(&self.files, &self.history_generation.lock())?;
+                purge_all_but_newest(&self.files, &self.history_generation.lock(), None)?;
             }
             if self.has_purged {
                 purge_set_aside(&self.files, 0)?;
@@ -396,8 +398,13 @@ pub(crate) fn purge_for_log(
 }
 
 /// Purges all but the newest complete snapshot and its log if the next snapshot may not fit. A
-/// volume of three times the data size is then sufficient.
-pub(crate) fn purge_if_low_on_space(files: &Files, history: &HistoryGeneration) -> Result<()> {
+/// volume of three times the data size is then sufficient. The log after `retain_after` is kept for a
+/// learner, until the volume is nearly full.
+pub(crate) fn purge_if_low_on_space(
+    files: &Files,
+    history: &HistoryGeneration,
+    retain_after: Option<Zxid>,
+) -> Result<()> {
     // A reload holds the lock for seconds, so check without it first. That check fails if another
     // thread removes a file.
     if is_low_on_space(files).unwrap_or(true) {
@@ -405,7 +412,7 @@ pub(crate) fn purge_if_low_on_space(files: &Files, history: &HistoryGeneration) 
         if is_low_on_space(files)? {
             let is_log_full = is_nearly_full(files, Dir::Log, 0)?;
             files.note_full(if is_log_full { Dir::Log } else { Dir::Data });
-            purge_all_but_newest(files, &damaged)?;
+            purge_all_but_newest(files, &damaged, retain_after)?;
         }
     }
     Ok(())
@@ -436,11 +443,14 @@ fn is_low_on_space(files: &Files) -> Result<bool> {
 }
 
 /// Deletes all snapshots except the newest complete one, the log files before that snapshot, and
-/// the preallocated log file.
-pub(crate) fn purge_all_but_newest(files: &Files, damaged: &Damaged) -> Result<()> {
+/// the preallocated log file. It keeps the log after `retain_after`.
+pub(crate) fn purge_all_but_newest(
+    files: &Files,
+    damaged: &Damaged,
+    retain_after: Option<Zxid>,
+) -> Result<()> {
     txn_log::remove_prepared(files)?;
-    remove_old(files, damaged, 1, None)?;
-    Ok(())
+    remove_old(files, damaged, 1, retain_after).map(drop)
 }
 
 fn remove_old(

@@ -38,7 +38,7 @@ impl ReceivedSnapshot {
     /// # Errors
     /// If the file cannot be created.
     pub fn create(maintenance: Maintenance, zxid: Zxid) -> Result<Self> {
-        purge_if_low_on_space(&maintenance.files, &maintenance.history_generation)?;
+        purge_if_low_on_space(&maintenance.files, &maintenance.history_generation, None)?;
         // The writer of a broken link may still have a file for the same zxid.
         let name = SnapshotOrigin::Leader.unique_name();
         let files = maintenance.files.clone();
@@ -57,7 +57,7 @@ impl ReceivedSnapshot {
             let Maintenance { files, history_generation, .. } = &self.maintenance;
             if is_nearly_full(files, Dir::Data, 0)? {
                 // The leader's tree may be much larger than this server's last snapshot.
-                purge_all_but_newest(files, &history_generation.lock())?;
+                purge_all_but_newest(files, &history_generation.lock(), None)?;
                 if is_nearly_full(files, Dir::Data, 0)? {
                     return Ok(None);
                 }

@@ -111,7 +111,7 @@ impl Store {
         remove_leftovers(&files)?;
         let history_generation = HistoryGeneration::default();
         history_generation.lock().clone_from(&report.snapshots_skipped);
-        maintenance::purge_if_low_on_space(&files, &history_generation)?;
+        maintenance::purge_if_low_on_space(&files, &history_generation, None)?;
         // A server without a history may have lost it, and these files are then all that is left.
         if !options.keeps_apache_files && history.last > Zxid::ZERO {
             apache_files::purge(&files)?;
@@ -336,7 +336,7 @@ impl Store {
             store.log.sync()?;
             let damaged = store.history_generation.advance();
             if !matches!(part, SetAside::After(_)) {
-                maintenance::purge_all_but_newest(&store.files, &damaged)?;
+                maintenance::purge_all_but_newest(&store.files, &damaged, None)?;
             }
             set_aside::keep(&store.files, part, store.log.last())
         })
@@ -438,7 +438,7 @@ impl Store {
             // new snapshot.
             log_repair::truncate_log(&store.files, zxid)?;
             // The old files are removed below anyway, and the new snapshot may need their space.
-            maintenance::purge_all_but_newest(&store.files, &guard)?;
+            maintenance::purge_all_but_newest(&store.files, &guard, None)?;
             let (files, compression) = (&store.files, store.compression);
             let write = || write_temporary(files, SnapshotOrigin::Leader, zxid, tree, compression);
             let temporary = match &received {
@@ -508,6 +508,7 @@ impl Store {
                 compression: store.compression,
                 writing: None,
                 has_purged: false,
+                retain_after: None,
             })
         })
     }

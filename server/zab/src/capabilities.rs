@@ -55,6 +55,9 @@ impl Capabilities {
     /// whose settings may have been written without that knowledge.
     pub const LOGIN_REQUIRED: Self = Self(2048);
 
+    /// The layer above compresses the state that follows SNAP.
+    pub const COMPRESSED_SNAP: Self = Self(4096);
+
     /// Each capability with its name on the wire.
     const NAMED: &[(Self, &str)] = &[
         (Self::HEARTBEATS, "heartbeats"),
@@ -69,6 +72,7 @@ impl Capabilities {
         (Self::RAISE_COUNTERS, "raise-counters"),
         (Self::TREE_BUDGETS, "tree-budgets"),
         (Self::LOGIN_REQUIRED, "login-required"),
+        (Self::COMPRESSED_SNAP, "compressed-snap"),
     ];
 
     /// Returns the set with these names. It ignores unknown names, which later releases may send.

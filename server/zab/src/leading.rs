@@ -256,6 +256,10 @@ impl Leading {
         self.learners.iter().map(|it| (it.id, it.capabilities)).collect()
     }
 
+    pub(crate) fn link_capabilities(&self, link: LinkId) -> Capabilities {
+        self.learners.find(link).map_or(Capabilities::NONE, |progress| progress.capabilities)
+    }
+
     /// Returns the learners that were sent UPTODATE and have `capabilities`.
     pub(crate) fn learners_with(&self, capabilities: Capabilities) -> BTreeMap<ServerId, LinkId> {
         let is_wanted = |progress: &&Progress| {

@@ -169,7 +169,9 @@ impl Replica {
         let is_next_epoch = to.counter() == 0 && tree.last_zxid() < to.0;
         assert!(tree.last_zxid() == to.0 || is_next_epoch, "the tree is at the zxid of SNAP");
         self.counters.snapshots_sent += 1;
-        PeerTask::SendSnapshot { link, to, tree }
+        let is_compressed =
+            self.zab.link_capabilities(link).contains(zab::Capabilities::COMPRESSED_SNAP);
+        PeerTask::SendSnapshot { link, to, tree, is_compressed }
     }
 
     fn send_task(&mut self, link: LinkId, message: Message) -> PeerTask {

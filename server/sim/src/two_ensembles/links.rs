@@ -52,8 +52,8 @@ impl Links {
             PeerTask::Send { link, message } => {
                 self.send((host, link), |it| it.queue.push_message(&message, id));
             }
-            PeerTask::SendSnapshot { link, to, tree } => {
-                self.send((host, link), |it| it.queue.push_snapshot(to, *tree));
+            PeerTask::SendSnapshot { link, to, tree, is_compressed } => {
+                self.send((host, link), |it| it.queue.push_snapshot(to, *tree, is_compressed));
             }
             PeerTask::Flush { link } => self.send((host, link), |it| it.queue.push_flush()),
             PeerTask::Close { link, .. } => self.send((host, link), Channel::end),

@@ -129,7 +129,7 @@ impl World {
                     sent.iter().for_each(|message| check.on_send(host, *link, message));
                     process.bug_state.sends.push_back(instead);
                 }
-                Output::Peer(PeerTask::SendSnapshot { link, to, tree }) => {
+                Output::Peer(PeerTask::SendSnapshot { link, to, tree, .. }) => {
                     check.on_send_snapshot(host, *link, *to);
                     check_snapshot_zxid(check, host, *to, Zxid(tree.last_zxid()));
                 }
@@ -292,12 +292,12 @@ impl World {
                 self.dial(host, link, leader.0 as usize - 1, address.is_some());
             }
             PeerTask::Send { link, message } => self.send(host, link, message),
-            PeerTask::SendSnapshot { link, to, tree } => {
+            PeerTask::SendSnapshot { link, to, tree, is_compressed } => {
                 // More transactions may have been applied since the snapshot was taken.
                 let node = self.check.histories.up_to(self.check.servers[host].in_tree(), to);
                 self.trace.line(self.now, || format!("{} sends SNAP {to}", name(host)));
                 self.send_on(host, link, |channel| {
-                    channel.queue.push_snapshot(to, *tree);
+                    channel.queue.push_snapshot(to, *tree, is_compressed);
                     channel.snapshots.push_back(node);
                 });
                 if self.injected_bug == Some(InjectedBug::TreeMustHurry) {

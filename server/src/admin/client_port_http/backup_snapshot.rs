@@ -2,12 +2,13 @@
 
 use std::io;
 
+use axum::http::StatusCode;
 use store::formats::SnapshotChunks;
 use store::formats::stream::header;
-use store::{Fingerprint, LogFollower, Maintenance};
+use store::{Fingerprint, LogFollower, Maintenance, SpoolReader};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
-use tree::FrozenTree;
+use tree::{DataTree, FrozenTree};
 use zab::Zxid;
 
 use super::history::History;
@@ -29,8 +30,14 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) async fn take(history: History) -> Result<Self, Refusal> {
-        let frozen = history.read_current(|tree| (tree.freeze(), tree.snapshot_bytes())).await?;
-        let ((tree, bytes), time_ms) = frozen;
+        let freeze = |tree: &DataTree| {
+            (!tree.is_short_of_memory()).then(|| (tree.freeze(), tree.snapshot_bytes()))
+        };
+        let (frozen, time_ms) = history.read_current(freeze).await?;
+        let (tree, bytes) = frozen.ok_or_else(|| {
+            let message = "the server has no memory for another snapshot; try again later";
+            Refusal::new(StatusCode::TOO_MANY_REQUESTS, message)
+        })?;
         let headers = history
             .headers
             .with(header::ZXID, format_args!("{:#x}", tree.last_zxid()))
@@ -66,7 +73,8 @@ impl Snapshot {
         let logged = LogFollower::fingerprint(&self.files, zxid).ok().flatten();
         let fingerprint = logged.unwrap_or(Fingerprint::of_tree(self.tree.digest()));
         response.begin(self.headers.with(header::FINGERPRINT, fingerprint)).await?;
-        let mut spool = Spool::start(SnapshotChunks::new(self.tree, zxid), self.files)?;
+        let mut spool =
+            Spool::start(SnapshotChunks::new(self.tree, zxid), self.files, SpoolReader::Backup)?;
         while let Some(chunk) = spool.next().await? {
             response.send(&chunk).await?;
         }

@@ -1,14 +1,26 @@
 //! A file without a name on the data volume. It holds the unsent part of a snapshot.
 
+use zab::Zxid;
+
 use crate::disk::Dir;
 use crate::error::Result;
-use crate::files::Files;
-use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance};
+use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance, purge_all_but_newest};
 use crate::snapshots::snapshot_file::{self, PacedFile, SnapshotOrigin};
+
+/// Who reads a spool.
+#[derive(Clone, Copy, Debug)]
+pub enum SpoolReader {
+    /// A backup. It gets only the space that the log and the next snapshot do not need.
+    Backup,
+    /// A learner that gets the tree as of this zxid. The ensemble may depend on it, so it also gets
+    /// the space of old snapshots, and that of the next one until it is written.
+    Learner(Zxid),
+}
 
 /// A queue of bytes on disk. Dropping it frees its space, and so does a crash.
 pub struct SpoolFile {
-    files: Files,
+    maintenance: Maintenance,
+    reader: SpoolReader,
     file: PacedFile,
     /// The space that must stay free, because the server stops if its log cannot grow.
     reserved_bytes: u64,
@@ -21,24 +33,30 @@ impl SpoolFile {
     ///
     /// # Errors
     /// If the file cannot be created.
-    pub fn create(maintenance: &Maintenance) -> Result<Self> {
-        let files = maintenance.files.clone();
+    pub fn create(maintenance: &Maintenance, reader: SpoolReader) -> Result<Self> {
+        let files = &maintenance.files;
         // A purge may remove the snapshot that is being measured.
         let guard = maintenance.history_generation.lock();
-        let reserved_bytes = snapshot_file::estimate_next_bytes(&files)? + LOG_HEADROOM_BYTES;
+        let mut reserved_bytes = snapshot_file::estimate_next_bytes(files)? + LOG_HEADROOM_BYTES;
         drop(guard);
+        if let SpoolReader::Learner(_) = reader {
+            // Half of this still holds the next log file.
+            reserved_bytes =
+                reserved_bytes.min(2 * (maintenance.segment_bytes + LOG_HEADROOM_BYTES));
+        }
         let name = SnapshotOrigin::Own.unique_name();
         let file = PacedFile::new(files.create(Dir::Data, &name)?);
         files.remove(Dir::Data, &name)?;
-        Ok(Self { files, file, reserved_bytes, is_empty: true, read_bytes: 0 })
+        let maintenance = maintenance.clone();
+        Ok(Self { maintenance, reader, file, reserved_bytes, is_empty: true, read_bytes: 0 })
     }
 
-    /// Whether the volume has more free space than the log and the next snapshot need.
+    /// Whether the volume has more free space than is reserved.
     ///
     /// # Errors
     /// If the disk fails.
     pub fn has_space(&self) -> Result<bool> {
-        Ok(self.files.free_bytes(Dir::Data)?.is_none_or(|free| free > self.reserved_bytes))
+        Ok(!self.lacks(self.reserved_bytes + 1)?)
     }
 
     /// Whether the file holds space that the log needs soon, because half of the reserve is used.
@@ -46,8 +64,21 @@ impl SpoolFile {
     /// # Errors
     /// If the disk fails.
     pub fn must_be_freed(&self) -> Result<bool> {
-        let is_short = |free| free < self.reserved_bytes / 2;
-        Ok(!self.is_empty && self.files.free_bytes(Dir::Data)?.is_some_and(is_short))
+        Ok(!self.is_empty && self.lacks(self.reserved_bytes / 2)?)
+    }
+
+    /// Whether the volume has less than `bytes` free, even after the purge that the reader merits.
+    fn lacks(&self, bytes: u64) -> Result<bool> {
+        let Maintenance { files, history_generation, .. } = &self.maintenance;
+        let is_short = || Ok(files.free_bytes(Dir::Data)?.is_some_and(|free| free < bytes));
+        if let SpoolReader::Learner(zxid) = self.reader
+            && is_short()?
+            && snapshot_file::list(files)?.len() > 1
+        {
+            purge_all_but_newest(files, &history_generation.lock(), Some(zxid))?;
+            files.note_full(Dir::Data);
+        }
+        is_short()
     }
 
     /// Appends `bytes`.

@@ -6,7 +6,10 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use store::{Dir, Disk, File, Options, ReceivedSnapshot, Recovered, SnapshotOutcome, Store};
+use store::{
+    Dir, Disk, File, Options, ReceivedSnapshot, Recovered, SnapshotOutcome, SpoolFile, SpoolReader,
+    Store,
+};
 use testkit::disk::{AfterFailedSync, Corruption, DiskLocation, Unsynced};
 use testkit::{CrashDisk, txns};
 use tree::DataTree;
@@ -439,4 +442,23 @@ impl Disk for PausingDisk {
     fn sync_dir(&self, dir: Dir) -> io::Result<()> {
         self.disk.sync_dir(dir)
     }
+}
+
+#[test]
+fn spool_of_a_learner_gets_the_space_of_old_snapshots_and_keeps_its_log() {
+    let disk = CrashDisk::default();
+    let (mut store, mut tree) = begin(&disk);
+    for counter in 1..=3 {
+        append(&mut store, &mut tree, counter).unwrap();
+        snapshot(&mut store, &tree);
+    }
+    disk.set_free_bytes(Some((16 << 20) + 5_000));
+    let has_space = |reader| SpoolFile::create(&store.maintenance(), reader)?.has_space();
+    assert!(!has_space(SpoolReader::Backup).unwrap());
+    assert_eq!(snapshots(&disk).len(), 4);
+    assert!(has_space(SpoolReader::Learner(Zxid::new(Epoch(1), 1))).unwrap());
+    assert_eq!(snapshots(&disk).len(), 1);
+    let mut logs = names(&disk);
+    logs.retain(|name| name.starts_with("log."));
+    assert!(logs.contains(&"log.100000002".to_owned()), "{logs:?}");
 }

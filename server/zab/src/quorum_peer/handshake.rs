@@ -65,6 +65,13 @@ impl QuorumPeer {
         leading.learner_capabilities()
     }
 
+    /// Returns the capabilities that this leader shares with the learner on `link`.
+    #[must_use]
+    pub fn link_capabilities(&self, link: LinkId) -> Capabilities {
+        let Role::Leading(leading) = &self.role else { return Capabilities::NONE };
+        leading.link_capabilities(link)
+    }
+
     /// Returns the id of this learner's leader, if `link` leads to it.
     #[must_use]
     pub fn leader_on(&self, link: LinkId) -> Option<ServerId> {

@@ -244,7 +244,7 @@ impl Ensemble {
                 }
                 self.send((id, link), Packet::Message(message));
             }
-            PeerTask::SendSnapshot { link, to, tree } => {
+            PeerTask::SendSnapshot { link, to, tree, .. } => {
                 let other = self.far_ends.get(&(id, link)).map_or(0, |far| far.0.0);
                 self.record(format!("s{id} → s{other} SNAP {to}"));
                 self.send((id, link), Packet::Tree { to, bytes: tree_to_bytes(*tree) });
