@@ -12,6 +12,9 @@ use serde::Serialize;
 use crate::escape;
 use crate::exit::{Code, OutputClosed};
 
+/// The size of a pipe's buffer.
+const WRITE_BYTES: usize = 64 << 10;
+
 /// The option of a command that asks before it acts.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Confirmation {
@@ -59,6 +62,18 @@ impl Console {
     /// Prints one line. Line feeds within `text` are escaped too.
     pub(crate) fn line(&self, text: impl Display) -> Result<()> {
         self.raw((escape::line(&text.to_string()) + "\n").as_bytes())
+    }
+
+    /// Prints each of `lines` like [`Self::line`], with few writes.
+    pub(crate) fn lines(&self, lines: impl IntoIterator<Item = impl AsRef<str>>) -> Result<()> {
+        let mut text = String::new();
+        for line in lines {
+            text.extend([&escape::line(line.as_ref()), "\n"]);
+            if text.len() >= WRITE_BYTES {
+                self.raw(std::mem::take(&mut text).as_bytes())?;
+            }
+        }
+        self.raw(text.as_bytes())
     }
 
     /// Prints several lines, such as a table. Pass users' text through [`escape::line`] first.

@@ -45,6 +45,10 @@ fn decode(data: &[u8], escape: fn(&str) -> String) -> String {
 }
 
 fn except(text: &str, kept: &[char]) -> String {
+    // Without a branch for each byte, the compiler checks many at once.
+    if text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~')) {
+        return text.to_owned();
+    }
     let mut result = String::with_capacity(text.len());
     for character in text.chars() {
         match character {

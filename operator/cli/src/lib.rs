@@ -3,6 +3,7 @@
 
 mod escape;
 mod exit;
+mod names;
 mod quantity;
 
 mod console;

@@ -1,5 +1,6 @@
 //! A session with an ensemble. Its paths are relative to the chroot.
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -11,8 +12,8 @@ use jute::request::{
     RaiseCountersRequest, ReadRequest, SetAclRequest, SetDataRequest,
 };
 use jute::response::{
-    CountResponse, Create2Response, GetAclResponse, GetChildren2Response, GetDataResponse,
-    PathResponse, StatResponse, WhoAmIResponse,
+    CountResponse, Create2Response, GetAclResponse, GetDataResponse, PathResponse, StatResponse,
+    WhoAmIResponse,
 };
 use jute::{Decode, Encode, OpCode, OwnedId, Reader, Text};
 use secrecy::ExposeSecret;
@@ -21,6 +22,7 @@ use crate::connection::SessionSettings;
 use crate::console::{Console, Progress};
 use crate::endpoint::{Endpoint, Login};
 use crate::exit::Code;
+use crate::names::Names;
 use crate::request_error::Explain;
 use crate::request_limit::{RequestLimit, request_bytes};
 
@@ -136,9 +138,14 @@ impl Session {
         absolute(&self.chroot, path)
     }
 
+    /// Like [`Self::absolute`], without a copy if there is no chroot.
+    pub(crate) fn on_server<'a>(&self, path: &'a str) -> Cow<'a, str> {
+        if self.chroot.is_empty() { path.into() } else { self.absolute(path).into() }
+    }
+
     /// Whether the data of `path` is the password verifier of a stored user.
     pub(crate) fn contains_verifier(&self, path: &str) -> bool {
-        is_verifier(&self.absolute(path))
+        is_verifier(&self.on_server(path))
     }
 
     /// Returns the path that the user knows.
@@ -148,19 +155,13 @@ impl Session {
 
     /// Returns the names of the children in order, and the znode's Stat.
     pub(crate) async fn children(&self, path: &str) -> client::Result<(Vec<String>, Stat)> {
-        self.children_as(path, |names| names.into_iter().map(str::to_owned).collect()).await
+        let (names, stat) = self.names(path).await?;
+        Ok((names.iter().map(str::to_owned).collect(), stat))
     }
 
-    /// Like [`Self::children`], but lets `keep` choose how to hold the names.
-    pub(crate) async fn children_as<T>(
-        &self,
-        path: &str,
-        keep: impl FnOnce(Vec<&str>) -> T,
-    ) -> client::Result<(T, Stat)> {
-        let body = self.read_znode(OpCode::GetChildren2, path).await?;
-        let GetChildren2Response { mut children, stat } = Decode::decode_all(&body)?;
-        children.sort_unstable();
-        Ok((keep(children), stat))
+    /// Like [`Self::children`], in little more memory than the response.
+    pub(crate) async fn names(&self, path: &str) -> client::Result<(Names, Stat)> {
+        Ok(Names::decode(self.read_znode(OpCode::GetChildren2, path).await?)?)
     }
 
     pub(crate) async fn stat(&self, path: &str) -> client::Result<Stat> {
@@ -369,13 +370,13 @@ impl Session {
     }
 
     async fn read_znode(&self, op: OpCode, path: &str) -> client::Result<Bytes> {
-        let path = self.absolute(path);
-        self.read(op, &ReadRequest { path: path.as_str().into(), watch: false }).await
+        let path = self.on_server(path);
+        self.read(op, &ReadRequest { path: (*path).into(), watch: false }).await
     }
 
     async fn read_path(&self, op: OpCode, path: &str) -> client::Result<Bytes> {
-        let path = self.absolute(path);
-        self.read(op, &PathRequest { path: path.as_str().into() }).await
+        let path = self.on_server(path);
+        self.read(op, &PathRequest { path: (*path).into() }).await
     }
 
     async fn read_if_implemented(
@@ -418,7 +419,7 @@ impl Session {
 pub(crate) fn absolute(chroot: &str, path: &str) -> String {
     match path {
         "/" if !chroot.is_empty() => chroot.to_owned(),
-        _ => format!("{chroot}{path}"),
+        _ => [chroot, path].concat(),
     }
 }
 

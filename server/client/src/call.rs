@@ -5,18 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
-use jute::OpCode;
+use bytes::{Bytes, BytesMut};
+use jute::{Encode, OpCode};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::config::Session;
 use crate::error::{Error, Result};
 use crate::watches::Change;
 
+/// Most requests fit in a buffer of this size, which then need not grow.
+const USUAL_REQUEST_BYTES: usize = 256;
+
 /// A request that a client handle has passed to the connection task.
 pub(crate) struct Call {
     pub(crate) op: OpCode,
-    pub(crate) body: Bytes,
+    pub(crate) body: BytesMut,
     /// The change to the watches of a path if the request succeeds.
     pub(crate) watch: Option<(Change, String)>,
     pub(crate) answer: oneshot::Sender<Result<Reply>>,
@@ -60,9 +63,11 @@ pub(crate) fn start(
     calls: &mpsc::UnboundedSender<Call>,
     shared: &Arc<Shared>,
     op: OpCode,
-    body: Bytes,
+    request: &impl Encode,
     watch: Option<(Change, String)>,
 ) -> Answer {
+    let mut body = BytesMut::with_capacity(USUAL_REQUEST_BYTES);
+    request.encode(&mut body);
     let (answer, answered) = oneshot::channel();
     // If the task has exited, the `answer` sender is dropped and the future reports the cause.
     let _ = calls.send(Call { op, body, watch, answer });

@@ -30,6 +30,10 @@ use crate::watches::{Change, Kind, Watches};
 /// The largest response frame that is accepted by default: 4 MiB, as in the Java client.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
+/// The input buffer has room for this many responses of the usual size, if they are outstanding.
+const RESPONSES_PER_READ: usize = 256;
+const USUAL_RESPONSE_BYTES: usize = 128;
+
 /// The pause between two connection attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -321,6 +325,8 @@ impl Task {
             let usual = if connection.writes > 0 { WRITE_PATIENCE } else { READ_PATIENCE };
             let patience = self.patience(usual);
             let probe_at = last_received + patience.unwrap_or_default();
+            let expected = connection.sent.len().min(RESPONSES_PER_READ) * USUAL_RESPONSE_BYTES;
+            connection.input.reserve(expected);
             tokio::select! {
                 read = reader.read_buf(&mut connection.input) => {
                     if read? == 0 {
@@ -382,7 +388,7 @@ impl Task {
                         )
                     })?;
                     if header.err == 0 {
-                        self.auth.push(call.body.clone());
+                        self.auth.push(call.body.clone().freeze());
                     }
                     self.complete(header, body, call)?;
                 }

@@ -204,17 +204,22 @@ impl Client {
     /// While the client is disconnected, the request waits for the next connection attempt, and
     /// fails if that attempt fails.
     pub fn start(&self, op: OpCode, request: &impl Encode) -> Answer {
-        self.start_call(op, request.to_bytes(), None)
+        self.start_call(op, request, None)
     }
 
-    fn start_call(&self, op: OpCode, body: Bytes, watch: Option<(Change, String)>) -> Answer {
-        call::start(&self.calls, &self.shared, op, body, watch)
+    fn start_call(
+        &self,
+        op: OpCode,
+        request: &impl Encode,
+        watch: Option<(Change, String)>,
+    ) -> Answer {
+        call::start(&self.calls, &self.shared, op, request, watch)
     }
 
     fn read(&self, op: OpCode, kind: Kind, path: &str, watch: Watch) -> Answer {
         let request = ReadRequest { path: path.into(), watch: watch == Watch::Set };
         let armed = (watch == Watch::Set).then(|| (Change::Arm(kind), path.to_owned()));
-        self.start_call(op, request.to_bytes(), armed)
+        self.start_call(op, &request, armed)
     }
 
     /// Creates a znode and returns its path, including the sequence number of a sequential znode.
@@ -315,14 +320,14 @@ impl Client {
     pub async fn add_watch(&self, path: &str, mode: AddWatchMode) -> Result<()> {
         let request = AddWatchRequest { path: path.into(), mode: mode.code() };
         let change = Some((Change::Add(mode), path.to_owned()));
-        self.start_call(OpCode::AddWatch, request.to_bytes(), change).await.map(|_| ())
+        self.start_call(OpCode::AddWatch, &request, change).await.map(|_| ())
     }
 
     /// Removes this session's watches of the given type from a znode.
     pub async fn remove_watches(&self, path: &str, kind: WatcherType) -> Result<()> {
         let request = WatchesRequest { path: path.into(), watcher_type: kind.code() };
         let change = Some((Change::Remove(kind), path.to_owned()));
-        self.start_call(OpCode::RemoveWatches, request.to_bytes(), change).await.map(|_| ())
+        self.start_call(OpCode::RemoveWatches, &request, change).await.map(|_| ())
     }
 
     /// Waits until the server has applied everything that the leader committed before this call.
@@ -368,7 +373,7 @@ impl Client {
 
     /// Closes the session. Its ephemeral znodes have been deleted when this returns.
     pub async fn close(&self) -> Result<()> {
-        self.start_call(OpCode::CloseSession, Bytes::new(), None).await.map(|_| ())
+        self.start_call(OpCode::CloseSession, &jute::Trailing::<bool>(None), None).await.map(|_| ())
     }
 }
 

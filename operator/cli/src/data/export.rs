@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use client::{OwnedAcl, Stat};
-use futures::future::{join, join_all};
+use client::Stat;
 use serde_json::json;
 
 use super::context::Context;
@@ -73,7 +72,7 @@ impl Export {
     ) -> Result<Exported> {
         let Context { session, console, .. } = context;
         let bar = console.progress("Exporting", walk::progress(session, &self.path).await?);
-        let mut walk = Walk::new(session, &self.path).without_system_znodes();
+        let mut walk = Walk::new(session, &self.path).without_system_znodes().with_acls();
         write(&export_file::encode(&Header::new(&self.path, self.format_version))?)?;
         let (mut znodes, mut ephemerals) = (0, 0);
         // The depth of the last znode that was left out. Its descendants would have no parent.
@@ -82,7 +81,8 @@ impl Export {
             while !entries.is_empty() {
                 let batch: Vec<VisitedZnode> =
                     entries.drain(..walk::batch_length(&entries)).collect();
-                let contents = join_all(batch.iter().map(|entry| read(session, entry))).await;
+                let contents =
+                    walk::join_batch(batch.iter().map(|entry| read(session, entry))).await;
                 let mut text = String::new();
                 for (entry, content) in batch.iter().zip(contents) {
                     if entry.depth > omitted_depth {
@@ -92,15 +92,16 @@ impl Export {
                     match skipped.tolerate(content, "read", &entry.path)? {
                         None => {}
                         Some(Content::Ephemeral) => ephemerals += 1,
-                        Some(Content::Persistent(data, acl, stat)) => {
-                            if acl_text::has_hidden_hash(&acl) {
+                        Some(Content::Persistent(data, stat)) => {
+                            if acl_text::has_hidden_hash(&entry.acl) {
                                 skipped.add(&format!(
                                     "the ACL of {} lacks its digest hashes, which need the ADMIN permission",
                                     entry.path
                                 ));
                             }
                             let stat = (self.format_version > 1).then_some(stat);
-                            let record = Record::new(&entry.path, data.as_deref(), &acl, stat);
+                            let record =
+                                Record::new(&entry.path, data.as_deref(), &entry.acl, stat);
                             text += &export_file::encode(&record)?;
                             (znodes, omitted_depth) = (znodes + 1, usize::MAX);
                         }
@@ -120,18 +121,13 @@ impl Export {
 
 enum Content {
     Ephemeral,
-    Persistent(Option<Bytes>, Vec<OwnedAcl>, Stat),
+    Persistent(Option<Bytes>, Stat),
 }
 
 async fn read(session: &Session, entry: &VisitedZnode) -> client::Result<Content> {
     entry.stat.clone()?;
-    let (data, acl) = join(session.data(&entry.path), session.acl(&entry.path)).await;
-    let ((data, stat), (acl, _)) = (data?, acl?);
-    Ok(if stat.ephemeral_owner == 0 {
-        Content::Persistent(data, acl, stat)
-    } else {
-        Content::Ephemeral
-    })
+    let (data, stat) = session.data(&entry.path).await?;
+    Ok(if stat.ephemeral_owner == 0 { Content::Persistent(data, stat) } else { Content::Ephemeral })
 }
 
 fn create(path: &Path) -> Result<File> {

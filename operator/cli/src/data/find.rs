@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use client::Stat;
-use futures::future::join_all;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -144,7 +143,7 @@ impl Filter {
                 .retain(|it| it.stat.as_ref().map_or(true, |stat| self.admits(it, stat, now_ms)));
             while let Some(pattern) = self.data_regex.as_ref().filter(|_| !entries.is_empty()) {
                 let batch = Vec::from_iter(entries.drain(..walk::batch_length(&entries)));
-                let reads = join_all(batch.iter().map(|it| read_data(session, it))).await;
+                let reads = walk::join_batch(batch.iter().map(|it| read_data(session, it))).await;
                 for (entry, result) in batch.into_iter().zip(reads) {
                     let read = skipped.tolerate(result, "read", &entry.path)?.flatten();
                     let Some((data, stat)) = read else { continue };

@@ -20,6 +20,9 @@ use crate::input::InputLimit;
 
 const STOPPED: &str = "the import stopped, and its earlier writes remain";
 
+/// Hundreds of lines.
+const READ_BYTES: usize = 128 << 10;
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
     /// The output of `zab export`, or - for standard input
@@ -133,7 +136,10 @@ impl Import {
             true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
             false => File::open(&self.file),
         };
-        let mut input = BufReader::new(file.with_context(|| format!("cannot read {name}"))?);
+        let mut input = BufReader::with_capacity(
+            READ_BYTES,
+            file.with_context(|| format!("cannot read {name}"))?,
+        );
         if input.get_ref().metadata()?.is_file() {
             return Ok(Box::new(input));
         }

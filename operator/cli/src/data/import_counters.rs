@@ -6,12 +6,12 @@
 
 use anyhow::Result;
 use client::{Error, ErrorCode, permission};
-use futures::future::join_all;
 use tree::{RAISING_CHILD, raised_counter_max};
 
 use super::context::Context;
 use super::import_survey::{LowVersion, Raise, Reason, Survey};
 use super::path;
+use super::walk::join_batch;
 use crate::console::Progress;
 use crate::exit::Code;
 use crate::request_error::{self, Explain};
@@ -108,7 +108,7 @@ impl<'a> Counters<'a> {
         let Context { session, console, .. } = self.context;
         let start =
             |it: &NewVersion| session.raise_version(&it.path, it.data.as_deref(), it.version);
-        for (znode, answer) in znodes.iter().zip(join_all(znodes.iter().map(start)).await) {
+        for (znode, answer) in znodes.iter().zip(join_batch(znodes.iter().map(start)).await) {
             match answer {
                 Ok(_) | Err(Error::Zookeeper(ErrorCode::NoNode)) => {}
                 Err(error @ Error::Zookeeper(_)) => {

@@ -2,12 +2,10 @@
 
 use anyhow::Result;
 use client::{Error, ErrorCode, OwnedAcl, Stat};
-use futures::future::{join, join_all};
 
 use super::import_acl::Importer;
 use super::import_source::{Znode, ZnodeSource};
-use super::walk::BATCH_BYTES;
-use super::walk::WINDOW;
+use super::walk::{BATCH_BYTES, WINDOW, join_batch};
 use super::{acl_text, path};
 use crate::exit::Code;
 use crate::request_error::Explain;
@@ -46,7 +44,7 @@ impl Item {
             State::Different { data: Some(_), .. } => &[],
             State::Different { data: None, .. } | State::Same => return 0,
         };
-        request_bytes(&session.absolute(&self.znode.path), self.znode.data.as_deref(), acl)
+        request_bytes(&session.on_server(&self.znode.path), self.znode.data.as_deref(), acl)
     }
 }
 
@@ -59,6 +57,11 @@ pub(super) struct Plan<'a> {
     /// The ACL that new znodes get instead of the source's. Existing znodes then keep theirs.
     acl: Option<&'a [OwnedAcl]>,
     upcoming: Option<Znode>,
+    /// Whether the descendants of a missing znode count as missing without a read. While the znodes
+    /// are written, other clients can create those.
+    pub(super) infers_missing: bool,
+    /// The depth of the highest missing ancestor of the next znode, if it has one.
+    missing_depth: Option<usize>,
 }
 
 impl<'a> Plan<'a> {
@@ -71,7 +74,16 @@ impl<'a> Plan<'a> {
     ) -> Result<Self> {
         let target = target.unwrap_or(source.root()).to_owned();
         let upcoming = source.next()?;
-        Ok(Self { session, importer, source, target, acl, upcoming })
+        Ok(Self {
+            session,
+            importer,
+            source,
+            target,
+            acl,
+            upcoming,
+            infers_missing: false,
+            missing_depth: None,
+        })
     }
 
     /// Returns the next znodes, or none at the end of the source.
@@ -92,9 +104,15 @@ impl<'a> Plan<'a> {
                 is_unfinished: false,
             });
         }
-        let results = join_all(items.iter_mut().map(|item| self.compare(item))).await;
-        for (item, result) in items.iter().zip(results) {
-            result.explain("read", &item.znode.path)?;
+        let missing_depth = self.missing_depth.filter(|_| self.infers_missing);
+        let is_below = |item: &&Item| missing_depth.is_some_and(|depth| item.znode.depth > depth);
+        let inferred = items.iter().take_while(is_below).count();
+        let unknown = &mut items[inferred..];
+        let results = join_batch(unknown.iter_mut().map(|item| self.compare(item))).await;
+        for (Item { znode, state, .. }, result) in unknown.iter().zip(results) {
+            result.explain("read", &znode.path)?;
+            let above = self.missing_depth.filter(|depth| *depth < znode.depth);
+            self.missing_depth = above.or((*state == State::Missing).then_some(znode.depth));
         }
         Ok(items)
     }
@@ -118,11 +136,13 @@ impl<'a> Plan<'a> {
     /// Completes an item that counts as missing so far.
     async fn compare(&self, item: &mut Item) -> client::Result<()> {
         let znode = &item.znode;
-        let (data, acl) = join(self.session.data(&znode.path), self.session.acl(&znode.path)).await;
-        let (data, acl) = match (unless_denied(data), unless_denied(acl)) {
-            (Err(Error::Zookeeper(ErrorCode::NoNode)), _)
-            | (_, Err(Error::Zookeeper(ErrorCode::NoNode))) => return Ok(()),
-            (data, acl) => (data?, acl?),
+        let read = async {
+            let data = unless_denied(self.session.data(&znode.path).await)?;
+            Ok((data, unless_denied(self.session.acl(&znode.path).await)?))
+        };
+        let (data, acl) = match read.await {
+            Err(Error::Zookeeper(ErrorCode::NoNode)) => return Ok(()),
+            result => result?,
         };
         // Every ACL that allows reading the data also allows reading the ACL.
         item.stat = acl.as_ref().map(|(_, stat)| *stat);

@@ -114,6 +114,7 @@ impl Run<'_> {
         let Context { session, console, .. } = self.context;
         let importer = Importer { identities: session.known_identities().await? };
         let mut plan = Plan::new(session, &importer, source, self.target, self.acl)?;
+        plan.infers_missing = true;
         let target = session.absolute(&plan.target);
         if let Some(parent) = tree::path::parent(&target)
             && session.at_root().stat(parent).await == Err(Error::Zookeeper(ErrorCode::NoNode))

@@ -1,11 +1,13 @@
 //! `ls` and `tree`.
 
 use anyhow::Result;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::Value;
 
 use super::context::{Context, Style};
 use super::walk::{Skipped, Walk};
 use super::{path, stat_text};
+use crate::names::Names;
 use crate::request_error::Explain;
 
 #[derive(Debug, clap::Args)]
@@ -24,20 +26,29 @@ pub(crate) struct List {
     stat: bool,
 }
 
+#[derive(Serialize)]
+struct Listing<'a> {
+    children: Names,
+    path: &'a str,
+    stat: Value,
+}
+
 impl List {
     pub(crate) async fn run(&self, context: Context<'_>) -> Result<()> {
         let Context { session, console, style } = context;
         if self.long || self.recursive {
             return self.walk(context).await;
         }
-        let (children, stat) = session.children(&self.path).await.explain("list", &self.path)?;
+        let (children, stat) = session.names(&self.path).await.explain("list", &self.path)?;
         if console.is_json() {
             let stat = stat_text::json(&stat);
-            return console.json(&json!({"path": self.path, "children": children, "stat": stat}));
+            return console.json(&Listing { children, path: &self.path, stat });
         }
         match style {
-            Style::Shell => console.line(format_args!("[{}]", children.join(", ")))?,
-            Style::Zab => children.iter().try_for_each(|name| console.line(name))?,
+            Style::Shell => {
+                console.line(format_args!("[{}]", Vec::from_iter(children.iter()).join(", ")))?;
+            }
+            Style::Zab => console.lines(children.iter())?,
         }
         context.show_stat(&self.path, &stat, self.stat)
     }
@@ -47,6 +58,7 @@ impl List {
         let mut walk = Walk::new(session, &self.path).with_depth((!self.recursive).then_some(1));
         let (mut skipped, mut root_stat) = (Skipped::new(console), None);
         while let Some(entries) = walk.next().await? {
+            let mut lines = Vec::new();
             for entry in entries {
                 let Some(stat) = skipped.tolerate(entry.stat, "read", &entry.path)? else {
                     continue;
@@ -62,11 +74,12 @@ impl List {
                     let kind = if stat.ephemeral_owner == 0 { '-' } else { 'e' };
                     let (bytes, children) = (stat.data_length, stat.num_children);
                     let time = stat_text::time(stat.mtime_ms);
-                    console.line(format_args!("{kind} {bytes:>8} {children:>7} {time} {name}"))?;
+                    lines.push(format!("{kind} {bytes:>8} {children:>7} {time} {name}"));
                 } else {
-                    console.line(name)?;
+                    lines.push(name.to_owned());
                 }
             }
+            console.lines(lines)?;
         }
         if let Some(stat) = root_stat.filter(|_| !console.is_json()) {
             context.show_stat(&self.path, &stat, self.stat)?;

@@ -36,7 +36,7 @@ pub(crate) fn check(path: &str) -> Result<()> {
 }
 
 pub(crate) fn join(parent: &str, name: &str) -> String {
-    format!("{}/{name}", parent.trim_end_matches('/'))
+    [parent.trim_end_matches('/'), "/", name].concat()
 }
 
 pub(crate) fn name(path: &str) -> &str {

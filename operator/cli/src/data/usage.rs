@@ -1,7 +1,9 @@
 //! `du`.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::{iter, mem};
 
 use anyhow::Result;
 use indicatif::BinaryBytes;
@@ -44,11 +46,11 @@ enum Largest {
 }
 
 /// A number of znodes, the size of their data, and the memory that zab-server needs for them.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Size {
+    pub(crate) memory: u64,
     pub(crate) znodes: u64,
     pub(crate) bytes: u64,
-    pub(crate) memory: u64,
 }
 
 impl Size {
@@ -66,8 +68,40 @@ struct OpenZnode {
     children: Size,
     /// The memory of its largest child's subtree.
     largest_child: u64,
-    /// The name of the last child so far.
+    /// The path of the last child so far.
     last_child: String,
+}
+
+/// Rows by their size. Most of a million siblings have one of a few sizes, so a row takes little
+/// more memory than its name.
+#[derive(Default)]
+struct SortedRows(BTreeMap<Size, Vec<Siblings>>);
+
+struct Siblings {
+    /// The part of the paths before the names.
+    prefix: String,
+    /// The names, each followed by a slash.
+    names: String,
+}
+
+impl SortedRows {
+    fn add(&mut self, path: &str, size: Size) {
+        let (prefix, name) = path.split_at(path.len() - path::name(path).len());
+        let groups = self.0.entry(size).or_default();
+        let siblings = match groups.last_mut() {
+            Some(last) if last.prefix == prefix => last,
+            _ => groups.push_mut(Siblings { prefix: prefix.to_owned(), names: String::new() }),
+        };
+        siblings.names.extend([name, "/"]);
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (String, Size)> {
+        let groups =
+            self.0.iter().flat_map(|(size, groups)| groups.iter().zip(iter::repeat(*size)));
+        groups.flat_map(|(Siblings { prefix, names }, size)| {
+            names.split_terminator('/').map(move |name| ([prefix, name].concat(), size))
+        })
+    }
 }
 
 impl Usage {
@@ -80,56 +114,68 @@ impl Usage {
         let Context { session, console, .. } = context;
         let bar = console.progress("Counting", walk::progress(session, &self.path).await?);
         let mut skipped = Skipped::new(console);
-        let rows = self.measure(session, &mut skipped, |count| bar.inc(count)).await?;
+        let (mut kept, mut sorted) = (Vec::new(), SortedRows::default());
+        let report = |visited, rows: Vec<(String, Size)>| {
+            bar.inc(visited);
+            match self.largest {
+                Some(largest) => self.keep_largest(largest, &mut kept, rows),
+                // JSON keeps the order by name, on which programs may rely.
+                None if console.is_json() => self.show(rows, console)?,
+                None => rows.iter().for_each(|(path, size)| sorted.add(path, *size)),
+            }
+            Ok(())
+        };
+        self.measure(session, &mut skipped, report).await?;
         drop(bar);
-        self.show(rows, console)?;
+        if !console.is_json() {
+            let is_list = self.largest == Some(Largest::Children);
+            let (count, size) = if is_list { ("CHILDREN", "NAMES") } else { ("ZNODES", "DATA") };
+            console.line(self.line(&count, size, "MEMORY", "PATH"))?;
+        }
+        self.show(kept.into_iter().chain(sorted.iter()), console)?;
         skipped.finish()
     }
 
-    /// Returns the rows, children before their parent. `advance` gets the size of each batch.
+    /// Calls `report` for each batch of znodes, with its size and the rows that it has completed.
+    /// Children come before their parent.
     pub(crate) async fn measure(
         &self,
         session: &Session,
         skipped: &mut Skipped<'_>,
-        advance: impl Fn(u64),
-    ) -> Result<Vec<(String, Size)>> {
+        mut report: impl FnMut(u64, Vec<(String, Size)>) -> Result<()>,
+    ) -> Result<()> {
         let mut walk = Walk::new(session, &self.path);
         // The current znode and its ancestors.
         let (mut open, mut rows) = (Vec::<OpenZnode>::new(), Vec::new());
         while let Some(entries) = walk.next().await? {
-            advance(entries.len() as u64);
+            let visited = entries.len() as u64;
             for entry in entries {
                 self.close(&mut open, entry.depth, &mut rows);
-                let (name, mut previous) = (path::name(&entry.path), String::new());
+                let mut previous = "";
                 if let Some(parent) = open.last_mut() {
-                    parent.children.add(Size {
-                        znodes: 1,
-                        bytes: 4 + name.len() as u64,
-                        memory: 0,
-                    });
-                    previous = std::mem::replace(&mut parent.last_child, name.to_owned());
+                    let bytes = 4 + path::name(&entry.path).len() as u64;
+                    parent.children.add(Size { znodes: 1, bytes, memory: 0 });
+                    previous = path::name(&parent.last_child);
                 }
                 if let Some(stat) = skipped.tolerate(entry.stat, "read", &entry.path)? {
                     let memory =
-                        znode_memory_bytes(&session.absolute(&entry.path), &previous, &stat);
+                        znode_memory_bytes(&session.on_server(&entry.path), previous, &stat);
                     let value =
                         Size { znodes: 1, bytes: stat.data_length.unsigned_abs().into(), memory };
-                    let (path, children) = (entry.path, Size::default());
                     open.push(OpenZnode {
-                        path,
+                        path: entry.path,
                         value,
                         subtree: value,
-                        children,
+                        children: Size::default(),
                         largest_child: 0,
                         last_child: String::new(),
                     });
                 }
             }
-            self.keep_largest(&mut rows);
+            report(visited, mem::take(&mut rows))?;
         }
         self.close(&mut open, 0, &mut rows);
-        self.keep_largest(&mut rows);
-        Ok(rows)
+        report(0, rows)
     }
 
     /// Turns the znodes at `depth` and below, which are complete, into rows.
@@ -141,6 +187,7 @@ impl Usage {
             if let Some(parent) = open.last_mut() {
                 parent.subtree.add(subtree);
                 parent.largest_child = parent.largest_child.max(subtree.memory);
+                parent.last_child.clone_from(&path);
             }
             let is_spread = 4 * largest_child < 3 * subtree.memory;
             let size = match self.largest {
@@ -153,38 +200,44 @@ impl Usage {
         }
     }
 
-    fn keep_largest(&self, rows: &mut Vec<(String, Size)>) {
-        match self.largest {
-            None => return,
-            Some(Largest::Subtrees) => rows.sort_by_key(|(_, size)| Reverse(size.memory)),
-            Some(_) => rows.sort_by_key(|(_, size)| Reverse(size.bytes)),
+    fn keep_largest(
+        &self,
+        largest: Largest,
+        kept: &mut Vec<(String, Size)>,
+        rows: Vec<(String, Size)>,
+    ) {
+        kept.extend(rows);
+        match largest {
+            Largest::Subtrees => kept.sort_by_key(|(_, size)| Reverse(size.memory)),
+            Largest::Values | Largest::Children => {
+                kept.sort_by_key(|(_, size)| Reverse(size.bytes))
+            }
         }
-        rows.truncate(self.limit);
+        kept.truncate(self.limit);
     }
 
-    fn show(&self, mut rows: Vec<(String, Size)>, console: &Console) -> Result<()> {
-        let is_list = self.largest == Some(Largest::Children);
-        let line = |count: &dyn Display, size: &str, memory: &str, path: &str| match is_list {
-            true => format!("{count:>10} {size:>12}  {path}"),
-            false => format!("{count:>10} {size:>12} {memory:>12}  {path}"),
-        };
-        // JSON keeps the order by name, on which programs may rely.
-        if !console.is_json() {
-            let (count, size) = if is_list { ("CHILDREN", "NAMES") } else { ("ZNODES", "DATA") };
-            console.line(line(&count, size, "MEMORY", "PATH"))?;
-            if self.largest.is_none() {
-                rows.sort_by_key(|(_, size)| size.memory);
-            }
+    fn line(&self, count: &dyn Display, size: &str, memory: &str, path: &str) -> String {
+        match self.largest {
+            Some(Largest::Children) => format!("{count:>10} {size:>12}  {path}"),
+            _ => format!("{count:>10} {size:>12} {memory:>12}  {path}"),
         }
+    }
+
+    fn show(
+        &self,
+        rows: impl IntoIterator<Item = (String, Size)>,
+        console: &Console,
+    ) -> Result<()> {
         let text = |it: u64| if self.bytes { it.to_string() } else { BinaryBytes(it).to_string() };
-        for (path, Size { znodes, bytes, memory }) in rows {
+        console.lines(rows.into_iter().map(|(path, Size { znodes, bytes, memory })| {
+            if !console.is_json() {
+                return self.line(&znodes, &text(bytes), &text(memory), &path);
+            }
             let mut value = json!({"path": path, "znodes": znodes, "bytes": bytes});
-            if !is_list {
+            if self.largest != Some(Largest::Children) {
                 value["memoryBytes"] = memory.into();
             }
-            let path = crate::escape::line(&path);
-            console.show(&value, || line(&znodes, &text(bytes), &text(memory), &path))?;
-        }
-        Ok(())
+            value.to_string()
+        }))
     }
 }

@@ -1,21 +1,30 @@
 //! Visits a subtree depth-first and in name order, with many reads in flight.
 //!
 //! The walk holds the names of the children of the current znode's ancestors, and reads at most
-//! [`WINDOW`] znodes ahead for each level.
+//! [`AHEAD_MAX`] znodes ahead for each level.
 
 use anyhow::Result;
 use client::{Error, ErrorCode, OwnedAcl, Stat};
 use futures::future::join_all;
+use tokio::task::coop::unconstrained;
 
 use super::path;
 use crate::console::{Console, Progress};
 use crate::exit::{Cause, Code};
+use crate::names::Names;
 use crate::request_error::{self, Explain};
 use crate::session::{Session, UNIMPLEMENTED};
 
 /// The number of znodes in flight. It hides the latency of a forwarded port, and stays below the
 /// 1000 outstanding requests at which Apache ZooKeeper throttles all clients.
 pub(crate) const WINDOW: usize = 256;
+
+/// The most znodes that one step examines. Those that wait for the children of an earlier one have
+/// been read already, and must leave room for a whole window.
+const AHEAD_MAX: usize = 4 * WINDOW;
+
+/// The most futures that `join_all` polls in place. For more, it allocates a task for each.
+const JOINED_IN_PLACE: usize = 30;
 
 /// The data in flight at one time. It bounds the memory of both the command and the server.
 pub(crate) const BATCH_BYTES: usize = 8 << 20;
@@ -33,20 +42,17 @@ pub(crate) struct VisitedZnode {
     pub(crate) acl: Vec<OwnedAcl>,
 }
 
-enum Slot {
-    Unread { path: String, depth: usize, is_last: bool },
-    Read(Box<VisitedZnode>),
+enum Pending {
+    Unread(VisitedZnode),
+    Read(VisitedZnode),
+    Children { parent: String, depth: usize, names: Names },
 }
 
-enum Pending {
-    One(Slot),
-    /// The names are in reverse order, with slashes between them. A string for each would need
-    /// 100 MB for a million children.
-    Children {
-        parent: String,
-        depth: usize,
-        names: String,
-    },
+impl Pending {
+    fn unread(path: String, depth: usize, is_last: bool) -> Self {
+        let stat = Err(Error::ConnectionLoss);
+        Self::Unread(VisitedZnode { path, depth, is_last, stat, acl: Vec::new() })
+    }
 }
 
 pub(crate) struct Walk<'a> {
@@ -60,8 +66,7 @@ pub(crate) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     pub(crate) fn new(session: &'a Session, root: &str) -> Self {
-        let stack =
-            vec![Pending::One(Slot::Unread { path: root.to_owned(), depth: 0, is_last: true })];
+        let stack = vec![Pending::unread(root.to_owned(), 0, true)];
         Self { session, depth_max: usize::MAX, has_system_znodes: true, has_acls: false, stack }
     }
 
@@ -81,80 +86,100 @@ impl<'a> Walk<'a> {
 
     /// Returns the next znodes, parents first. It fails if the root cannot be read.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<VisitedZnode>>> {
-        let window = Vec::from_iter(std::iter::from_fn(|| self.pop()).take(WINDOW));
-        let reads = window.into_iter().rev().map(|slot| self.read(slot));
-        for (entry, names) in join_all(reads).await {
+        let mut window = self.take_window();
+        let unread = window.iter_mut().filter_map(|pending| match pending {
+            Pending::Unread(entry) => Some(entry),
+            Pending::Read(_) | Pending::Children { .. } => None,
+        });
+        let mut children = join_batch(unread.map(|entry| self.read(entry))).await;
+        while let Some(pending) = window.pop() {
+            let Pending::Unread(entry) = pending else {
+                self.stack.push(pending);
+                continue;
+            };
             if entry.depth == 0 {
                 entry.stat.clone().explain("read", &entry.path)?;
             }
-            if !names.is_empty() {
+            if let Some(names) = children.pop().filter(|names| !names.is_empty()) {
                 let (parent, depth) = (entry.path.clone(), entry.depth + 1);
                 self.stack.push(Pending::Children { parent, depth, names });
             }
-            self.stack.push(Pending::One(Slot::Read(entry)));
+            self.stack.push(Pending::Read(entry));
         }
-        let mut entries = Vec::new();
-        let is_read = |it: &mut Pending| matches!(it, Pending::One(Slot::Read(_)));
-        while let Some(Pending::One(Slot::Read(entry))) = self.stack.pop_if(is_read) {
-            entries.push(*entry);
+        let mut entries = Vec::with_capacity(WINDOW);
+        let is_read = |pending: &mut Pending| matches!(pending, Pending::Read(_));
+        while let Some(Pending::Read(entry)) = self.stack.pop_if(is_read) {
+            entries.push(entry);
         }
         Ok((!entries.is_empty()).then_some(entries))
     }
 
-    fn pop(&mut self) -> Option<Slot> {
-        match self.stack.pop()? {
-            Pending::One(slot) => Some(slot),
-            Pending::Children { parent, depth, mut names } => {
-                let start = names.rfind('/').map_or(0, |slash| slash + 1);
-                let path = path::join(&parent, &names[start..]);
-                if start > 0 {
-                    names.truncate(start - 1);
-                    self.stack.push(Pending::Children { parent, depth, names });
-                }
-                Some(Slot::Unread { path, depth, is_last: start == 0 })
-            }
+    /// Removes the next znodes, until a window of them is unread.
+    fn take_window(&mut self) -> Vec<Pending> {
+        let (mut window, mut unread) = (Vec::with_capacity(AHEAD_MAX), 0);
+        while unread < WINDOW
+            && window.len() < AHEAD_MAX
+            && let Some(pending) = self.pop()
+        {
+            unread += usize::from(matches!(pending, Pending::Unread(_)));
+            window.push(pending);
         }
+        window
     }
 
-    /// Returns the znode, and its children's names in the form of [`Pending::Children`].
-    async fn read(&self, slot: Slot) -> (Box<VisitedZnode>, String) {
-        let (path, depth, is_last) = match slot {
-            Slot::Read(entry) => return (entry, String::new()),
-            Slot::Unread { path, depth, is_last } => (path, depth, is_last),
+    fn pop(&mut self) -> Option<Pending> {
+        let Some(Pending::Children { parent, depth, names }) = self.stack.last_mut() else {
+            return self.stack.pop();
         };
-        let mut acl = Vec::new();
-        let (names, stat) = match self.read_parts(&path, depth, &mut acl).await {
-            Ok((names, stat)) => (names, Ok(stat)),
-            Err(error) => (String::new(), Err(error)),
-        };
-        (Box::new(VisitedZnode { path, depth, is_last, stat, acl }), names)
+        let path = path::join(parent, names.pop_first().expect("an empty list is removed"));
+        let (depth, is_last) = (*depth, names.is_empty());
+        if is_last {
+            self.stack.pop();
+        }
+        Some(Pending::unread(path, depth, is_last))
+    }
+
+    /// Completes `entry`, and returns the children to visit.
+    async fn read(&self, entry: &mut VisitedZnode) -> Names {
+        let mut names = Names::default();
+        entry.stat = self.read_parts(entry, &mut names).await;
+        names
     }
 
     async fn read_parts(
         &self,
-        path: &str,
-        depth: usize,
-        acl: &mut Vec<OwnedAcl>,
-    ) -> client::Result<(String, Stat)> {
+        entry: &mut VisitedZnode,
+        names: &mut Names,
+    ) -> client::Result<Stat> {
+        let path = &entry.path;
         if self.has_acls {
-            let (entries, stat) = self.session.acl(path).await?;
-            *acl = entries;
+            let (acl, stat) = self.session.acl(path).await?;
+            entry.acl = acl;
             if stat.num_children == 0 {
-                return Ok((String::new(), stat));
+                return Ok(stat);
             }
         }
-        if depth >= self.depth_max {
-            return Ok((String::new(), self.session.stat(path).await?));
+        if entry.depth >= self.depth_max {
+            return self.session.stat(path).await;
         }
-        let join = |mut names: Vec<&str>| {
-            if !self.has_system_znodes && self.session.absolute(path) == tree::path::ROOT {
-                names.retain(|name| *name != path::name(tree::path::ZOOKEEPER));
-            }
-            names.reverse();
-            names.join("/")
-        };
-        self.session.children_as(path, join).await
+        let (found, stat) = self.session.names(path).await?;
+        *names = found;
+        if !self.has_system_znodes && self.session.on_server(path) == tree::path::ROOT {
+            names.remove(path::name(tree::path::ZOOKEEPER));
+        }
+        Ok(stat)
     }
+}
+
+/// Like `join_all`, at a fraction of its cost for a window of requests.
+pub(crate) async fn join_batch<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+    let mut futures = futures.into_iter().peekable();
+    let mut groups = Vec::new();
+    while futures.peek().is_some() {
+        groups.push(join_all(futures.by_ref().take(JOINED_IN_PLACE)));
+    }
+    // tokio would end each poll after 128 responses.
+    unconstrained(join_all(groups)).await.into_iter().flatten().collect()
 }
 
 /// Returns how many of `entries` to read the data of together: at least one.

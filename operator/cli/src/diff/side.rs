@@ -8,7 +8,7 @@ use ::backup::restore::{self, EnsembleMember, Volumes};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use client::{Error, ErrorCode, OwnedAcl};
-use futures::future::{join_all, try_join};
+use futures::future::try_join;
 use tree::{ChildNames, DataTree};
 
 use super::options::Source;
@@ -220,7 +220,7 @@ impl RunningWalk<'_> {
             found(znode, &path).map(|found| (path, found))
         };
         let batch = self.listed.drain(..walk::batch_length(&self.listed));
-        join_all(batch.map(read)).await.into_iter().collect()
+        walk::join_batch(batch.map(read)).await.into_iter().collect()
     }
 }
 

@@ -166,12 +166,16 @@ impl Backend {
                 Value::Null
             }
             Read::Measure => {
-                let advance = |visited| report(json!({"visited": visited}));
-                let mut rows = Usage::of(path).measure(session, &mut skipped, advance).await?;
-                // The sort is stable, so the root stays ahead of a child of the same size.
-                rows.reverse();
-                rows.sort_by_key(|(_, size)| Reverse(size.memory));
-                rows.truncate(1 + LARGEST_COUNT);
+                let mut rows = Vec::new();
+                let keep_largest = |visited, later: Vec<(String, Size)>| {
+                    report(json!({"visited": visited}));
+                    // The sort is stable, so the root stays ahead of a child of the same size.
+                    rows.splice(..0, later.into_iter().rev());
+                    rows.sort_by_key(|(_, size)| Reverse(size.memory));
+                    rows.truncate(1 + LARGEST_COUNT);
+                    Ok(())
+                };
+                Usage::of(path).measure(session, &mut skipped, keep_largest).await?;
                 let rows = rows.iter().map(|(path, size)| {
                     let Size { znodes, bytes, memory } = size;
                     json!({"path": path, "znodes": znodes, "bytes": bytes, "memory": memory})
