@@ -103,7 +103,7 @@ BENCH_OPTIONS ?=
 
 .PHONY: bench
 bench: ## benchmark beside Apache ZooKeeper and write docs/benchmarks.md; PARTS=memory runs one part, ROUNDS=9 SECONDS=30 is a longer run, BASELINE=binary adds an earlier build
-	$(if $(findstring proxy,$(or $(PARTS),proxy))$(findstring find,$(PARTS)),cargo build --profile release-quick -p zab-cli)
+	$(if $(findstring proxy,$(or $(PARTS),proxy))$(findstring find,$(PARTS))$(findstring clickhouse,$(PARTS)),cargo build --profile release-quick -p zab-cli)
 	cargo build --release -p zab-server -p zab-bench
 	$(release)/zab-bench compare --server $(release)/zab-server --cli $(release)-quick/zab \
 		$(if $(BASELINE),--baseline $(BASELINE)) $(if $(PARTS),--parts $(PARTS)) --rounds $(ROUNDS) --seconds $(SECONDS) \

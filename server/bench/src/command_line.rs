@@ -53,6 +53,14 @@ enum Command {
         #[arg(long)]
         keys: u32,
     },
+    /// Write the snapshot of a tree like ClickHouse's, for a standalone server.
+    Snapshot {
+        /// The server's dataDir.
+        directory: PathBuf,
+        /// Approximate number of znodes.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+        znodes: u32,
+    },
     /// Hold sessions with watches on a running server, and resume them after each restart.
     Watch(Watchers),
     /// Compare zab-server with Apache ZooKeeper: failover, memory, restart and throughput.
@@ -96,7 +104,7 @@ struct CompareOptions {
     /// Path of the zab-server binary.
     #[arg(long, default_value = "target/release/zab-server")]
     server: PathBuf,
-    /// Path of the zab binary, for the parts proxy and find.
+    /// Path of the zab binary, for the parts proxy, find and clickhouse.
     #[arg(long, default_value = "target/release-quick/zab")]
     cli: PathBuf,
     /// An earlier zab-server binary. It runs every part too, and its figures are printed.
@@ -293,6 +301,9 @@ fn execute(command: Command) -> Result<ExitCode> {
             print(&run(&workload.workload()?, &target.target()?)?, json)
         }
         Command::Fill { server, keys } => fill::tree(server, keys).map(|()| ExitCode::SUCCESS),
+        Command::Snapshot { directory, znodes } => {
+            bench::clickhouse_tree::write_snapshot(znodes, &directory).map(|_| ExitCode::SUCCESS)
+        }
         Command::Watch(watchers) => {
             raise_descriptor_limit()?;
             watchers.run().map(|()| ExitCode::SUCCESS)

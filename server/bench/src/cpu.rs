@@ -186,11 +186,22 @@ fn tick_ns() -> u64 {
     1_000_000_000 / rustix::param::clock_ticks_per_second()
 }
 
-/// Returns utime + stime of a `/proc/<pid>/stat` line. The process name in parentheses may contain
-/// any character.
+/// Returns the CPU time of this process's children that have ended.
+pub(crate) fn children_cpu() -> Result<std::time::Duration> {
+    let ticks = ticks_at(&read("/proc/self/stat")?, 13).context("/proc/self/stat has no times")?;
+    Ok(std::time::Duration::from_nanos(ticks * tick_ns()))
+}
+
+/// Returns utime + stime of a `/proc/<pid>/stat` line.
 fn process_ticks(stat: &str) -> Option<u64> {
+    ticks_at(stat, 11)
+}
+
+/// Adds the user and the system time that start at field `index` after the process name. That name
+/// is in parentheses, and may contain any character.
+fn ticks_at(stat: &str, index: usize) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_ascii_whitespace().skip(11);
+    let mut fields = fields.split_ascii_whitespace().skip(index);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
     Some(user + system)

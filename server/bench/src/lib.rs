@@ -8,6 +8,7 @@
 //! - [`load`] runs one [`workload::Workload`] and returns a [`report::Outcome`].
 //! - [`stub`] is a server that does no work, for measuring the limit of the machine.
 //! - [`watchers`] holds many sessions with watches through restarts.
+//! - [`clickhouse_tree`] generates a large tree with the shape of ClickHouse's.
 //! - [`delay`] delays the traffic between servers, as a link between zones does.
 //! - [`compare`] compares the throughput of zab-server and Apache ZooKeeper.
 //! - [`parts`] has the other measurements, such as failover, memory and restart.
@@ -18,6 +19,7 @@
 
 #![cfg(target_os = "linux")]
 
+pub mod clickhouse_tree;
 pub mod cpu;
 pub mod statistics;
 

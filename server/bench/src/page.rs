@@ -5,6 +5,7 @@ mod chart;
 pub(crate) mod units;
 
 pub(crate) mod cells;
+mod clickhouse;
 pub(crate) mod losses;
 mod plots;
 mod throughput;
@@ -64,6 +65,7 @@ pub fn render(results: &Results, directory: &str) -> Result<Page> {
         sections::restart(results),
         sections::join(results),
         sections::large_tree(results),
+        clickhouse::section(results),
         sections::java_client(results),
         sections::fan_out(results),
         sections::proxy(results),

@@ -22,4 +22,5 @@ pub mod failover;
 pub mod java_client;
 pub mod large_tree;
 
+pub mod clickhouse;
 pub mod zones;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::compare::results::{RowResult, Throughput};
+use crate::parts::clickhouse::{Starts, ToolRun};
 use crate::parts::etcd::Etcd;
 use crate::parts::failover::{Fault, Trial};
 use crate::parts::fan_out::FanOut;
@@ -46,6 +47,8 @@ pub enum Part {
     Restart,
     /// The cost of a write with one and with ten million znodes.
     LargeTree,
+    /// The start, the memory and the `zab` commands with a tree like ClickHouse's.
+    Clickhouse,
     /// What real clients notice when the leader fails or freezes.
     Failover,
     /// The memory per znode, session and watch.
@@ -62,7 +65,7 @@ pub enum Part {
 
 impl Part {
     /// The parts that run by default. The figures of `Find` are in the page's "Other measurements".
-    pub const DEFAULT: [Self; 14] = [
+    pub const DEFAULT: [Self; 15] = [
         Self::Throughput,
         Self::Keeper,
         Self::Zones,
@@ -72,6 +75,7 @@ impl Part {
         Self::Restart,
         Self::Join,
         Self::LargeTree,
+        Self::Clickhouse,
         Self::Failover,
         Self::Memory,
         Self::FanOut,
@@ -130,6 +134,8 @@ pub struct Results {
     pub java_client: ByServer<Vec<ClientRun>>,
     pub join: ByServer<Vec<Join>>,
     pub large_tree: ByServer<Vec<LargeTree>>,
+    pub clickhouse: ByServer<Vec<Starts>>,
+    pub tools: Vec<ToolRun>,
     pub zones: BTreeMap<Layout, Vec<Setting>>,
     pub keeper: Option<Keeper>,
 }

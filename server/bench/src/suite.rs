@@ -11,13 +11,15 @@ use e2e::machine::Machine;
 use serde::Serialize;
 use testkit::pki::Curve;
 
+use crate::clickhouse_tree;
 use crate::compare::Comparison;
 use crate::parts::failover::{self, Fault};
 use crate::parts::memory::{self, Item};
 use crate::parts::tool::Unavailable;
 use crate::parts::zones::{self, Layout};
 use crate::parts::{
-    etcd, fan_out, find, java_client, join, keeper, large_tree, limit, proxy, reconnect, restart,
+    clickhouse, etcd, fan_out, find, java_client, join, keeper, large_tree, limit, proxy,
+    reconnect, restart,
 };
 use crate::process::{Kind, delete_directory};
 use crate::results::{ByServer, Missing, Part, PartRun, Results};
@@ -67,9 +69,10 @@ pub struct Sizes {
     /// Number of znodes of the large tree. The small tree has a tenth of them.
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     large_znodes: u32,
-    /// Has no effect. Apache ZooKeeper gets the large tree unless --without skips it.
-    #[arg(long = "large-java", hide = true)]
-    _large_java: bool,
+    /// Comma-separated sizes of the tree like ClickHouse's. Keeper and the commands get the first.
+    #[arg(long, value_delimiter = ',', default_value = "1500000,15000000")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    clickhouse_znodes: Vec<u32>,
     /// A load of large-tree takes at least four times this many seconds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     long_seconds: u64,
@@ -175,7 +178,49 @@ impl Suite {
             Part::Proxy => self.proxy(&zab, results),
             Part::Find => self.find(&zab, results),
             Part::LargeTree => self.large_tree(&zab, warm_up, 4 * long, results),
+            Part::Clickhouse => {
+                let measure = |path: &Path| self.clickhouse(&zab, path, results);
+                let measured = self.in_directory("ClickHouse", measure);
+                record("ClickHouse", measured, &mut results.missing);
+            }
         }
+    }
+
+    fn clickhouse(&self, zab: &Kind, parent: &Path, results: &mut Results) -> Result<()> {
+        let Sizes { clickhouse_znodes, trials, memory_wait, .. } = &self.sizes;
+        let mut trees = Vec::new();
+        for wanted in clickhouse_znodes {
+            let path = parent.join(wanted.to_string());
+            let znodes = clickhouse_tree::write_snapshot(*wanted, &path)?;
+            trees.push((path, znodes));
+        }
+        let trees = Vec::from_iter(trees.iter().map(|(path, znodes)| (path.as_path(), *znodes)));
+        let missing = &mut results.missing;
+        self.each("ClickHouse", &self.kinds, &mut results.clickhouse, missing, |kind, path| {
+            // A JVM takes minutes to load the larger tree.
+            let trials = if kind.is_java() { 1 } else { usize::from(*trials) };
+            let measure = |tree: &(&Path, u32)| {
+                let directory = path.join(tree.1.to_string());
+                clickhouse::measure(
+                    kind,
+                    &directory,
+                    *tree,
+                    trials,
+                    Duration::from_secs(*memory_wait),
+                )
+            };
+            trees.iter().map(measure).collect()
+        });
+        let name = "ClickHouse, Keeper";
+        let starts = self.in_directory(name, |path| {
+            clickhouse::measure_keeper(path, clickhouse_znodes[0], usize::from(*trials))
+        });
+        let starts =
+            record(name, starts, missing).map(|starts| (keeper::NAME.to_owned(), vec![starts]));
+        results.clickhouse.extend(starts);
+        let tools = |path: &Path| clickhouse::measure_tools(zab, &self.cli, path, trees[0]);
+        results.tools = self.in_directory("Commands", tools)?;
+        Ok(())
     }
 
     /// All servers start from the snapshots of `writer`, which creates the znodes fastest.

@@ -2,7 +2,7 @@
 //! embeds.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -49,7 +49,7 @@ pub fn measure(comparison: &Comparison, directory: &Path) -> Result<Keeper> {
         targets.push((kind.name(), server.target()));
         servers.push(server);
     }
-    let keeper = Server::start(&python, directory, &split)?;
+    let keeper = Server::start(&python, directory, &split.server_prefix())?;
     targets.push((NAME, keeper.target()));
     Ok(Keeper {
         version: keeper.version.clone(),
@@ -60,18 +60,19 @@ pub fn measure(comparison: &Comparison, directory: &Path) -> Result<Keeper> {
 }
 
 /// A running Keeper. Dropping it kills the process.
-struct Server {
+pub(super) struct Server {
     process: Process,
     port: u16,
     version: String,
 }
 
 impl Server {
-    fn start(python: &str, directory: &Path, split: &cpu::Split) -> Result<Self> {
+    /// Starts Keeper on the data in `directory`. `prefix` is a command that wraps it.
+    pub(super) fn start(python: &str, directory: &Path, prefix: &[String]) -> Result<Self> {
         fs::create_dir_all(directory)?;
-        let prefix = split.server_prefix();
-        let mut command = process::command(&prefix[0]);
-        command.args(&prefix[1..]).arg(python).arg(repository().join("e2e/clickhouse/keeper.py"));
+        let words = [prefix, &[python.to_owned()]].concat();
+        let mut command = process::command(&words[0]);
+        command.args(&words[1..]).arg(repository().join("e2e/clickhouse/keeper.py"));
         command.arg(directory.join("keeper"));
         let mut process = Process::start(command, &directory.join("keeper.log"))?;
         let (port, version) = poll_for(TIMEOUT, "Keeper to serve", || {
@@ -85,10 +86,18 @@ impl Server {
         Ok(Self { process, port, version })
     }
 
+    pub(super) fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.port).into()
+    }
+
+    pub(super) fn id(&self) -> u32 {
+        self.process.id()
+    }
+
     fn target(&self) -> Target {
         Target {
-            servers: vec![(Ipv4Addr::LOCALHOST, self.port).into()],
-            processes: vec![self.process.id()],
+            servers: vec![self.address()],
+            processes: vec![self.id()],
             read_back: true,
             is_keeper: true,
             ..Target::default()
