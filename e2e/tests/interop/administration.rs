@@ -9,6 +9,7 @@ mod four_letter_words;
 mod http_endpoints;
 mod logrotate;
 mod metrics;
+mod status;
 mod status_page;
 mod ui;
 mod zkcli;

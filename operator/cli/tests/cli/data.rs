@@ -3,7 +3,11 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Stdio};
 
+use client::CreateMode;
+use jute::OpCode;
+use jute::request::{CreateRequest, GivenAcl};
 use serde_json::json;
+use testkit::raw_client::RawClient;
 
 use crate::command::{run, word_after};
 use crate::server::Server;
@@ -282,6 +286,23 @@ fn delete_counts_what_it_cannot_list_and_names_the_acl() {
         let error = server.run(&["delete", "-ry", "--no-preserve-root", root]).failure(7);
         assert!(error.contains(&format!("{counts}. {cause}")), "{error}");
     }
+}
+
+#[test]
+fn delete_beside_a_writer_advises_to_stop_it() {
+    let server = Server::start("");
+    fill(&server, 2_000, 4);
+    let mut writer = RawClient::connect(server.address.parse().unwrap(), 40_000).unwrap();
+    let (acl, flags) = (Some(vec![GivenAcl::OPEN]), CreateMode::PersistentSequential.code());
+    let request = CreateRequest { path: "/big/new-".into(), data: None, acl, flags };
+    let mut delete = spawn(&server, &["delete", "-ry", "/big"]);
+    let _limit = testkit::wait::limit("the delete to end");
+    while delete.try_wait().unwrap().is_none() {
+        writer.call(OpCode::Create, &request).unwrap();
+    }
+    let error = String::from_utf8(delete.wait_with_output().unwrap().stderr).unwrap();
+    assert!(error.contains("Stop the client that creates znodes there"), "{error}");
+    server.run(&["delete", "-ry", "/big"]).success();
 }
 
 #[test]
