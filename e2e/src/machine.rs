@@ -68,7 +68,7 @@ impl Machine {
             self.processors,
             self.processor,
             self.memory_mib.div_ceil(1024),
-            self.kernel,
+            self.kernel.split('-').next().unwrap_or_default(),
             self.disk
         )
     }

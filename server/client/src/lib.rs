@@ -61,7 +61,7 @@ pub use jute::data::{Acl, CreateMode, Id, Stat, permission};
 pub use jute::event::{AddWatchMode, EventType, WatcherType};
 pub use options::Options;
 pub use results::{MultiOutcome, OwnedAcl};
-pub use transport::{Duplex, Tls, TlsError, open_socket};
+pub use transport::{Duplex, Tls, TlsError, open_socket, server_summary};
 
 use call::{Call, Shared, State};
 use connection::Task;

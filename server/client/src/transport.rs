@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 
@@ -173,6 +173,22 @@ pub(crate) async fn open_at(
 /// If the connection or the TLS handshake fails.
 pub async fn open_socket(server: &str, tls: Option<&Tls>) -> io::Result<Box<dyn Duplex>> {
     open(server, tls).await.map_err(|error| io::Error::new(error.kind(), describe(&error)))
+}
+
+/// Returns the response of `server` to `srvr`, the four-letter word that is allowed by default.
+///
+/// # Errors
+/// If the connection or the TLS handshake fails.
+pub async fn server_summary(server: &str, tls: Option<&Tls>) -> io::Result<String> {
+    /// More than the response.
+    const BYTES_MAX: u64 = 4096;
+    let mut socket = open_socket(server, tls).await?;
+    socket.write_all(b"srvr").await?;
+    socket.flush().await?;
+    let mut response = Vec::new();
+    // Apache ZooKeeper may reset the connection after its response.
+    let _ = socket.take(BYTES_MAX).read_to_end(&mut response).await;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 /// Describes a TLS error. rustls would print the reason of a custom verifier in its `Debug` form.

@@ -76,9 +76,10 @@ fn place(error: &Error) -> Option<(&Path, u64)> {
     match error {
         Error::Io { source, .. } if source.kind() == ErrorKind::NotFound => None,
         Error::Corrupt { path, offset, .. } => Some((path, *offset)),
-        Error::Io { path, .. } | Error::NeedsRepair { path, .. } | Error::Refused { path, .. } => {
-            Some((path, 0))
-        }
+        Error::Io { path, .. }
+        | Error::NeedsRepair { path, .. }
+        | Error::Refused { path, .. }
+        | Error::Locked { path } => Some((path, 0)),
         Error::Poisoned { .. } => unreachable!("only an open store is poisoned"),
     }
 }

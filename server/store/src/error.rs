@@ -18,10 +18,6 @@ pub(crate) const OLDER_COPY: &str = "This looks like an older copy of the log an
     copy of a running server. If no other server has the later transactions and you accept their \
     loss, stop the server and run `zab repair zoo.cfg --truncate`";
 
-/// The problem of a directory that another process uses.
-pub(crate) const LOCKED: &str =
-    "the directory is locked by another process. Stop that process first";
-
 /// What is wrong with some bytes, without a final period. The caller adds where they are from.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -69,6 +65,12 @@ pub enum Error {
         /// The problem, without a final period.
         what: String,
     },
+    /// Another process uses a directory.
+    #[error("{}: the directory is locked by another process. Stop that process first", path.display())]
+    Locked {
+        /// The directory.
+        path: PathBuf,
+    },
     /// An earlier operation failed, so the contents of the disk are unknown until the next startup.
     #[error(
         "storage is unusable until the server restarts, because an earlier operation failed: \
@@ -81,6 +83,7 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the volume is full, or its quota is exhausted.
     pub(crate) fn is_storage_full(&self) -> bool {
         let Self::Io { source, .. } = self else { return false };
         matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -103,7 +106,10 @@ impl Error {
                 format!("{} is damaged at offset {offset}: {what}", path.display())
             }
             Self::NeedsRepair { path, what } => format!("{}: {what}", path.display()),
-            Self::Io { .. } | Self::Refused { .. } | Self::Poisoned { .. } => self.to_string(),
+            Self::Io { .. }
+            | Self::Refused { .. }
+            | Self::Locked { .. }
+            | Self::Poisoned { .. } => self.to_string(),
         }
     }
 
@@ -121,15 +127,8 @@ impl Error {
                 let denied = [PermissionDenied, ReadOnlyFilesystem];
                 !wrong_path.contains(&source.kind()) && !denied.contains(&source.kind())
             }
-            Self::Refused { what, .. } => what == LOCKED,
-            Self::Poisoned { .. } => true,
-            Self::Corrupt { .. } | Self::NeedsRepair { .. } => false,
+            Self::Locked { .. } | Self::Poisoned { .. } => true,
+            Self::Corrupt { .. } | Self::Refused { .. } | Self::NeedsRepair { .. } => false,
         }
-    }
-
-    /// Whether the error means that the volume is full or its quota is exhausted.
-    pub(crate) fn is_full(&self) -> bool {
-        let full = [std::io::ErrorKind::StorageFull, std::io::ErrorKind::QuotaExceeded];
-        matches!(self, Self::Io { source, .. } if full.contains(&source.kind()))
     }
 }

@@ -7,7 +7,6 @@ use anyhow::{Context as _, Result};
 use api::status::{CLIENT_STATUS_PATH, STATUS_PATH, Status};
 use futures::future::join_all;
 use membership::{HostPort, Member, Members};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use zab::ServerId;
 
 use crate::clients::servers::http_settings;
@@ -15,9 +14,6 @@ use crate::connection::SessionSettings;
 use crate::console::Console;
 use crate::endpoint::Endpoint;
 use crate::session::Session;
-
-/// More than the response to `srvr`.
-const SUMMARY_BYTES_MAX: u64 = 4096;
 
 /// What a server has told.
 #[derive(Clone, Debug)]
@@ -141,12 +137,7 @@ impl Asker<'_> {
     }
 
     async fn summary(&self, address: &str) -> Result<BTreeMap<String, String>> {
-        let mut socket = client::open_socket(address, self.endpoint.tls.as_ref()).await?;
-        socket.write_all(b"srvr").await?;
-        socket.flush().await?;
-        let mut text = String::new();
-        // Apache ZooKeeper may reset the connection after its response.
-        let _ = socket.take(SUMMARY_BYTES_MAX).read_to_string(&mut text).await;
+        let text = client::server_summary(address, self.endpoint.tls.as_ref()).await?;
         let lines = text.lines().filter_map(|line| line.split_once(": "));
         Ok(lines.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }

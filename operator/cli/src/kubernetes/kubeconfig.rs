@@ -44,8 +44,8 @@ pub(super) async fn load(options: &Options) -> Result<(Config, Option<String>)> 
     Ok((config, Some(context.to_owned())))
 }
 
-/// Returns the client settings of a context. `Config::from_custom_kubeconfig` would compare
-/// `NO_PROXY` with the proxy instead of the API server, and would refuse an empty entry.
+/// Returns the client settings of a context. `Config::from_custom_kubeconfig` would refuse a
+/// `NO_PROXY` that ends in a comma, apply it to `proxy-url`, and send loopback through the proxy.
 fn settings(file: &Kubeconfig, context: &str) -> Result<Config> {
     let named = file.contexts.iter().find(|it| it.name == context);
     let context = named.and_then(|it| it.context.as_ref()).context("the context is empty")?;

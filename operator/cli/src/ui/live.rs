@@ -12,7 +12,6 @@ use client::{Error, ErrorCode, Event, Events, Watch, WatcherType};
 use futures::future::{join_all, try_join_all};
 use jute::OpCode;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::{MissedTickBehavior, timeout};
 
 use crate::console::Console;
@@ -28,9 +27,6 @@ const REFRESH: Duration = Duration::from_secs(5);
 
 /// How often the session and the watches are checked. The client usually reconnects sooner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Far more than the first line of the response to `srvr`.
-const VERSION_BYTES_MAX: u64 = 1024;
 
 /// A znode on the screen.
 struct Shown {
@@ -149,7 +145,7 @@ impl Live {
                 Some(event) = events.recv() => match event {
                     Event::Watch { path, .. } => self.invalidate(self.session().relative(&path)),
                     Event::Connected { server, session_id } => {
-                        let answer = timeout(REFRESH, read_version(&server, endpoint)).await;
+                        let answer = timeout(REFRESH, client::server_summary(&server, endpoint.tls.as_ref())).await;
                         let version = answer.ok().and_then(Result::ok).unwrap_or_default();
                         self.session.borrow_mut().unimplemented = unimplemented(&version);
                         self.shown.borrow_mut().values_mut().for_each(|it| it.read_at = None);
@@ -201,14 +197,4 @@ fn unimplemented(version: &str) -> &'static [OpCode] {
         Some(("6", _)) => &[OpCode::WhoAmI],
         _ => &[],
     }
-}
-
-/// Returns the first line of the response to `srvr`.
-async fn read_version(server: &str, endpoint: &Endpoint) -> std::io::Result<String> {
-    let mut socket = client::open_socket(server, endpoint.tls.as_ref()).await?;
-    socket.write_all(b"srvr").await?;
-    socket.flush().await?;
-    let mut version = String::new();
-    BufReader::new(socket.take(VERSION_BYTES_MAX)).read_line(&mut version).await?;
-    Ok(version)
 }

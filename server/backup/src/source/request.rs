@@ -1,6 +1,5 @@
 //! One HTTP request to one server.
 
-use std::io;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use secrecy::ExposeSecret as _;
 use store::formats::stream::header;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -190,7 +188,8 @@ async fn refusal(address: &str, status: StatusCode, body: Incoming) -> Error {
 /// Finds out why a server closed the connection. One without backups takes `GET ` for the length
 /// of an oversized frame, but answers a four-letter word.
 async fn explain_no_response(settings: &Settings, address: &str, error: &hyper::Error) -> Error {
-    let why = match answer_to_srvr(settings, address).await.unwrap_or_default() {
+    let why = match client::server_summary(address, settings.tls.as_ref()).await.unwrap_or_default()
+    {
         answer if answer.contains("-zab-") => {
             "this release of zab-server cannot be backed up while it runs; upgrade it"
         }
@@ -210,14 +209,4 @@ async fn explain_no_response(settings: &Settings, address: &str, error: &hyper::
         }
     };
     Error::Unsupported(format!("{address}: {why}"))
-}
-
-async fn answer_to_srvr(settings: &Settings, address: &str) -> io::Result<String> {
-    let mut socket = client::open_socket(address, settings.tls.as_ref()).await?;
-    socket.write_all(b"srvr").await?;
-    socket.flush().await?;
-    let mut answer = Vec::new();
-    // Apache ZooKeeper may reset the connection after its answer.
-    let _ = socket.take(MESSAGE_BYTES_MAX as u64).read_to_end(&mut answer).await;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
 }

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use crate::descriptors::{open_with_retry, sync_directory};
 use crate::directories::placement::{self, LOCK_NAME, TEMPORARY, VERSION_DIR};
 use crate::disk::{Dir, Disk, File, FileId, LockState, fill};
-use crate::error::{Error, LOCKED, Result};
+use crate::error::{Error, Result};
 use crate::log::hard_links::HardLinks;
 use crate::log::segment;
 use crate::log::txn_log::PREPARED;
@@ -191,9 +191,7 @@ fn lock(dir: &Path) -> Result<fs::File> {
         OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(fail)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            Err(Error::Refused { path: dir.to_owned(), what: LOCKED.into() })
-        }
+        Err(TryLockError::WouldBlock) => Err(Error::Locked { path: dir.to_owned() }),
         Err(TryLockError::Error(source)) => Err(fail(source)),
     }
 }

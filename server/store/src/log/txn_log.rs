@@ -367,7 +367,7 @@ impl TxnLog {
         let (files, header) = (&self.files, segment::header());
         let fill = |bytes| files.create_zeroed(Dir::Log, FALLBACK_TEMPORARY, &header, bytes);
         match fill(self.fallback_bytes()) {
-            Err(error) if error.is_full() => fill(HEADER_BYTES)?,
+            Err(error) if error.is_storage_full() => fill(HEADER_BYTES)?,
             other => other?,
         }
         files.rename(Dir::Log, FALLBACK_TEMPORARY, name)
