@@ -6,10 +6,19 @@
 passed=$target/passed
 
 harness="e2e/src e2e/workload e2e/java server/testkit"
-server_core="server/jute server/tree server/zab server/membership server/replica server/store server/driver server/sasl server/api"
-operator="server/api operator/src operator/crd operator/planner/src crds charts e2e/lab docs/examples $harness"
+# What every stage on Kubernetes installs or applies.
+kubernetes="crds charts e2e/lab docs/examples $harness"
 
-# Prints the paths that a stage tests, as Git pathspecs. A stage that is not listed is always affected.
+# Prints the sources of these packages, and of all packages in this repository that they are built from.
+sources_of() { # PACKAGE...
+  local packages
+  # If cargo fails, every file counts.
+  packages=$(cargo tree --quiet --edges normal --prefix none --format '{p}' "${@/#/--package=}") || { echo . && return; }
+  sed -n "s|.* ($(pwd -P)/\([^)]*\)).*|\1/src \1/build.rs \1/Cargo.toml|p" <<< "$packages" | sort -u | tr '\n' ' '
+}
+
+# Prints the paths that a stage tests, as Git pathspecs: the programs that it runs, and its own files. A stage that is not
+# listed is always affected.
 paths_of() { # STAGE
   case $1 in
     format) echo "*.rs rustfmt.toml" ;;
@@ -17,31 +26,30 @@ paths_of() { # STAGE
     scripts) echo ". :!*.rs :!*.md :!*/testdata/*" ;;
     integrations_vet) echo "e2e/integrations" ;;
     dependencies) echo "deny.toml *Cargo.toml" ;;
-    namespaces) echo "$server_core server/src server/tls server/client server/tests server/testdata server/testkit server/packaging" ;;
-    isolation) echo "$server_core server/src server/client server/tests server/testkit operator/src operator/crd operator/planner/src operator/tests/controller" ;;
-    examples) echo "server/client server/jute" ;;
-    simulator) echo "$server_core server/relay server/sim server/testkit" ;;
-    histories) echo "operator/crd operator/planner server/api server/driver" ;;
-    restores) echo "$server_core server/backup operator/cli/src/data operator/cli/src/restore* operator/cli/src/session.rs operator/cli/tests/cli/restore" ;;
+    namespaces) echo "$(sources_of zab-server zab-client) server/tests server/testdata server/testkit server/packaging" ;;
+    isolation) echo "$(sources_of zab-server zab-operator) server/tests server/testkit operator/tests/controller" ;;
+    examples) echo "$(sources_of zab-client) server/client" ;;
+    simulator) echo "$(sources_of zab-sim) server/sim" ;;
+    histories) echo "$(sources_of zab-planner zab-driver) operator/planner" ;;
+    restores) echo "$(sources_of zab-server zab-cli) operator/cli/tests/cli/restore" ;;
     chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar e2e/check-install e2e/demo *Dockerfile docs/examples docs/monitoring.md docs/runbooks" ;;
-    interop) echo "server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop operator/cli/src/shell* operator/cli/src/standby.rs operator/cli/src/restore* operator/cli/src/data operator/cli/src/diff* operator/cli/src/ui* operator/cli/src/kubernetes/forward.rs docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
-    previous_zookeeper) echo "$server_core server/src $harness e2e/tests/interop/*java_ensemble* e2e/tests/interop/*migration*" ;;
-    fuzzy_snapshots) echo "server/jute server/tree server/store server/backup server/src/server operator/cli/src/diff* operator/cli/src/restore* $harness e2e/tests/interop/moving/fuzzy*" ;;
-    busy_zookeeper) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/moving" ;;
-    disks) echo "$server_core server/src operator/cli/src/files $harness e2e/tests/interop/storage/disks*" ;;
-    s3) echo "server/backup server/store server/src operator/cli $harness e2e/tests/interop/storage/backup*" ;;
-    azure) echo "server/backup server/tls server/testkit operator/cli/src/backup* operator/cli/src/restore* operator/cli/tests/cli/backup*" ;;
-    bench) echo "$server_core server/src server/bench $harness" ;;
-    curator) echo "$server_core server/src server/relay server/proxy operator/cli/src/proxy* operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/clients/curator* docs/moving/trial.md" ;;
-    abuse) echo "$server_core server/src $harness e2e/tests/interop/faults/abuse.rs e2e/tests/interop/faults/leases.rs server/tests/server/start/shards.rs" ;;
-    demo) echo "server/src server/relay server/proxy Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
-    fleet) echo "$operator e2e/tests/kubernetes/fleet" ;;
-    cluster) echo "$operator server/src server/zab e2e/monitoring e2e/tests/kubernetes/cluster*" ;;
-    installation) echo "$operator Makefile e2e/release server/packaging operator/packaging *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
-    swap) echo "server/src/config server/src/server server/src/main.rs server/packaging e2e/release e2e/lab $harness docs/examples/compose.yaml e2e/tests/kubernetes/installation/swap.rs" ;;
-    operator) echo "$operator operator/cli/src server/client server/src server/tls e2e/tests/kubernetes/operator" ;;
-    ordinary_day) echo "$operator $server_core server/src server/relay server/proxy operator/cli/src/proxy* e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
-    backup) echo "$operator operator/cli/src server/backup server/src server/store e2e/tests/kubernetes/operator" ;;
+    interop) echo "$(sources_of zab-server zab-cli) server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
+    previous_zookeeper) echo "$(sources_of zab-server) $harness e2e/tests/interop/*java_ensemble* e2e/tests/interop/*migration*" ;;
+    fuzzy_snapshots) echo "$(sources_of zab-server zab-cli) $harness e2e/tests/interop/moving/fuzzy*" ;;
+    busy_zookeeper) echo "$(sources_of zab-server zab-cli) $harness e2e/tests/interop/moving" ;;
+    disks) echo "$(sources_of zab-server zab-cli) $harness e2e/tests/interop/storage/disks*" ;;
+    s3) echo "$(sources_of zab-server zab-cli) operator/cli $harness e2e/tests/interop/storage/backup*" ;;
+    azure) echo "$(sources_of zab-server zab-cli) server/testkit operator/cli/tests/cli/backup*" ;;
+    bench) echo "$(sources_of zab-server zab-bench) $harness" ;;
+    curator) echo "$(sources_of zab-server zab-cli) operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/clients/curator* docs/moving/trial.md" ;;
+    abuse) echo "$(sources_of zab-server) $harness e2e/tests/interop/faults/abuse.rs e2e/tests/interop/faults/leases.rs server/tests/server/start/shards.rs" ;;
+    demo) echo "$(sources_of zab-server zab-workload) Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
+    fleet) echo "$(sources_of zab-operator) $kubernetes e2e/tests/kubernetes/fleet" ;;
+    cluster) echo "$(sources_of zab-server zab-operator) $kubernetes e2e/monitoring e2e/tests/kubernetes/cluster*" ;;
+    installation) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes Makefile e2e/release server/packaging operator/packaging *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
+    swap) echo "$(sources_of zab-server zab-cli) server/packaging e2e/release $kubernetes e2e/tests/kubernetes/installation/swap.rs" ;;
+    operator | backup) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes e2e/tests/kubernetes/operator" ;;
+    ordinary_day) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
   esac
 }
 
@@ -63,11 +71,12 @@ changed_files() { # STAGE PATHSPEC...
 }
 
 is_affected() { # STAGE...: whether one of them is
-  local stage paths changed
+  local stage own paths changed
   for stage in "$@"; do
-    [[ -n $(paths_of "$stage") ]] || return 0
+    own=$(paths_of "$stage")
+    [[ -n $own ]] || return 0
     # The dependencies and the stages themselves affect every stage. The page about the lab affects none.
-    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool :!e2e/lab/README.md $(paths_of "$stage")"
+    read -ra paths <<< "Cargo.toml Cargo.lock e2e/stages.sh e2e/tool :!e2e/lab/README.md $own"
     changed=$(changed_files "$stage" "${paths[@]}") || return 0
     [[ -z $changed ]] || return 0
   done
