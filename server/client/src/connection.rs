@@ -369,6 +369,10 @@ impl Task {
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(broken(error.to_string())),
             };
+            // Later responses would fill the rest of a large buffer, which the caller may keep.
+            if bytes.len() > RESPONSE_BYTES_MAX {
+                connection.input = BytesMut::from(&connection.input[..]);
+            }
             let mut reader = Reader::new(&bytes);
             let header =
                 ReplyHeader::decode(&mut reader).map_err(|error| broken(error.to_string()))?;

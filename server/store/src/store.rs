@@ -497,12 +497,11 @@ impl Store {
             // Old log files are purged after a snapshot, and open cursors would keep their space in
             // use.
             store.cursors.keep_only(store.log.active_path().as_deref());
-            let generation = store.history_generation.get();
             Ok(SnapshotWriter {
                 files: store.files.clone(),
                 history_generation: store.history_generation.clone(),
                 needed: store.log.needed.clone(),
-                generation,
+                generation: store.history_generation.get(),
                 zxid: Zxid(tree.last_zxid()),
                 tree: Some(Box::new(tree)),
                 compression: store.compression,

@@ -80,10 +80,24 @@ pub fn parent(path: &str) -> Option<&str> {
     if path == ROOT {
         return None;
     }
-    // Names are short, so this is faster than `rfind`, which first aligns itself.
-    path.bytes()
-        .rposition(|byte| byte == b'/')
-        .map(|slash| if slash == 0 { ROOT } else { &path[..slash] })
+    last_slash(path.as_bytes()).map(|slash| if slash == 0 { ROOT } else { &path[..slash] })
+}
+
+/// Examines eight bytes at a time. Names are short, so this is faster than `rfind`, which first
+/// aligns itself.
+#[inline]
+fn last_slash(path: &[u8]) -> Option<usize> {
+    const LOW_BITS: u64 = u64::from_ne_bytes([0x7f; 8]);
+    let (start, words) = path.as_rchunks::<8>();
+    for (index, word) in words.iter().enumerate().rev() {
+        let others = u64::from_le_bytes(*word) ^ u64::from_ne_bytes([b'/'; 8]);
+        // The highest bit of each byte that was a slash.
+        let slashes = !(((others & LOW_BITS) + LOW_BITS) | others | LOW_BITS);
+        if let Some(bit) = slashes.checked_ilog2() {
+            return Some(start.len() + 8 * index + bit as usize / 8);
+        }
+    }
+    start.iter().rposition(|byte| *byte == b'/')
 }
 
 /// Returns the root for the empty path, which is an alias for it, and any other path unchanged.
@@ -117,6 +131,16 @@ pub(crate) fn name_offset(path: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn last_slash_is_found_at_every_position() {
+        for (before, after) in (0..20).flat_map(|before| (0..20).map(move |after| (before, after)))
+        {
+            let path = format!("{}/{}", "/".repeat(before), ".0¯".repeat(after));
+            assert_eq!(last_slash(path.as_bytes()), Some(before));
+            assert_eq!(last_slash(&path.as_bytes()[before + 1..]), None);
+        }
+    }
 
     #[test]
     fn path_validation_matches_apache_zookeeper() {

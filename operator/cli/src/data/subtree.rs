@@ -42,10 +42,10 @@ impl SubtreeWrite<'_> {
         // The ancestors of the current znode. `None` stands for one that gets no write.
         let mut open: Vec<Option<Target>> = Vec::new();
         let (mut written, mut is_finished) = (0, false);
+        let mut ready = Vec::new();
         while !is_finished {
             let entries = walk.next().await?;
             is_finished = entries.is_none();
-            let mut ready = Vec::new();
             for entry in entries.into_iter().flatten() {
                 ready.extend(open.drain(entry.depth.min(open.len())..).rev().flatten());
                 let is_unreadable = entry.stat.is_err();
@@ -64,7 +64,9 @@ impl SubtreeWrite<'_> {
             if is_finished {
                 ready.extend(open.drain(..).rev().flatten());
             }
-            for targets in ready.chunks(WINDOW) {
+            // Each window waits for a sync, so only the last may be partly filled.
+            let kept = if is_finished { 0 } else { ready.len() % WINDOW };
+            for targets in Vec::from_iter(ready.drain(..ready.len() - kept)).chunks(WINDOW) {
                 let answers: Vec<Answer> = targets.iter().map(|it| write(&it.path)).collect();
                 for (Target { path, is_unreadable }, answer) in targets.iter().zip(answers) {
                     match answer.await {

@@ -4,17 +4,18 @@
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{iter, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::python::with_chdb;
 use e2e::wait::poll_for;
-use jute::OpCode;
 use jute::multi::{MultiOp, MultiRequest};
+use jute::request::SetDataRequest;
+use jute::{Encode as _, OpCode};
 use serde::{Deserialize, Serialize};
 use testkit::process;
-use testkit::raw_client::{RawClient, exchange};
+use testkit::raw_client::RawClient;
 
 use super::standalone::{HEAP_MIB, Standalone, TIMEOUT};
 use super::tool::Unavailable;
@@ -26,6 +27,9 @@ use crate::requests::{create, read};
 
 /// The number of creates in one `multi` for Keeper.
 const BATCH: usize = 500;
+
+/// The writes after which Keeper takes a snapshot and starts a log file.
+const KEEPER_SNAPSHOT_DISTANCE: usize = 100_000;
 
 /// The time between two checks of a command's memory, which is gone once it has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -116,7 +120,7 @@ pub fn measure_keeper(directory: &Path, wanted: u32, trials: usize) -> Result<St
     let (mut server, empty_ms) = start("/")?;
     let empty_kib = memory(&server)?;
     let znodes = fill(server.address(), wanted)?;
-    take_keeper_snapshot(server.address())?;
+    take_keeper_snapshot(server.address(), directory, znodes)?;
     let mut times_ms = Vec::new();
     for _ in 0..trials {
         drop(server);
@@ -145,13 +149,18 @@ fn fill(address: SocketAddr, wanted: u32) -> Result<u32> {
     Ok(u32::try_from(znodes.len())?)
 }
 
-fn take_keeper_snapshot(address: SocketAddr) -> Result<()> {
-    let answer = exchange(address, "csnp", TIMEOUT)?;
-    let index: u64 = answer.trim().parse().with_context(|| format!("csnp answered: {answer}"))?;
-    poll_for(TIMEOUT, "Keeper's snapshot", || {
-        let log = exchange(address, "lgif", TIMEOUT)?;
-        let last = log.lines().find_map(|line| line.strip_prefix("last_snapshot_idx"));
-        Ok((last.context("lgif has no snapshot")?.trim().parse::<u64>()? >= index).then_some(()))
+/// The embedded Keeper has no command for a snapshot, so this writes until it has taken two. It
+/// then deletes the log with the creates, which a start would read too.
+fn take_keeper_snapshot(address: SocketAddr, directory: &Path, znodes: u32) -> Result<()> {
+    let mut client = RawClient::connect(address, 40_000)?;
+    let set = SetDataRequest { path: ROOT.into(), data: None, version: -1 }.to_bytes();
+    let writes = 2 * KEEPER_SNAPSHOT_DISTANCE + BATCH - znodes as usize / BATCH;
+    client.call_all(OpCode::SetData, iter::repeat_n(set, writes), |_, response| {
+        response.expect_ok(|| format!("set {ROOT}")).map(drop)
+    })?;
+    let first_log = format!("keeper/coordination/logs/changelog_1_{KEEPER_SNAPSHOT_DISTANCE}.bin");
+    poll_for(TIMEOUT / 10, "Keeper's second snapshot", || {
+        Ok((!directory.join(&first_log).exists()).then_some(()))
     })
 }
 

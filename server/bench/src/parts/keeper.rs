@@ -74,7 +74,10 @@ impl Server {
         let mut command = process::command(&words[0]);
         command.args(&words[1..]).arg(repository().join("e2e/clickhouse/keeper.py"));
         command.arg(directory.join("keeper"));
-        let mut process = Process::start(command, &directory.join("keeper.log"))?;
+        // The log of an earlier start names another port.
+        let log = directory.join("keeper.log");
+        fs::write(&log, "")?;
+        let mut process = Process::start(command, &log)?;
         let (port, version) = poll_for(TIMEOUT, "Keeper to serve", || {
             process.ensure_running()?;
             let log = process.log();

@@ -390,7 +390,7 @@ pub(super) const LIMITS: &[Series] = &[
     Series::new(
         "zab_memory_old_values_bytes",
         Gauge,
-        "Memory of replaced and deleted values that a snapshot keeps or that is not freed yet.",
+        "Memory of old values, names and indexes that a snapshot keeps or that is not freed yet.",
         |it, _| one(it.memory.old_versions),
     ),
     Series::new(

@@ -3,7 +3,7 @@
 //! For a large file, a second thread reads, decompresses and hashes while this one inserts.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread;
+use std::{mem, thread};
 
 use tree::snapshot::{EntryReader, FeedStatus, SnapshotEntry, SnapshotError, TreeReader};
 use tree::{Checksums, DataTree};
@@ -14,8 +14,14 @@ use super::snapshot_reader::{ReadError, Recorded, SnapshotDigest, SnapshotReader
 /// A smaller file loads in a few milliseconds.
 const THREADED_BYTES_MIN: u64 = 1 << 20;
 
-/// The chunks that are read ahead. They last while the other thread waits for a CPU.
-const CHUNKS_AHEAD: usize = 32;
+/// The threads hand over this fraction of the file at once, within the bounds below. Waking a
+/// thread can take 100 µs in a virtual machine.
+const CHUNKS_PER_FILE: u64 = 100;
+const CHUNK_BYTES_MIN: u64 = 256 << 10;
+const CHUNK_BYTES_MAX: u64 = 8 << 20;
+
+/// The chunks that are read ahead. They last while the reading thread waits for a CPU.
+const CHUNKS_AHEAD: usize = 2;
 
 /// The contents of a snapshot.
 pub(crate) struct Loaded {
@@ -99,16 +105,23 @@ impl Loader<'_> {
 
 /// Sends the chunks of the tree, and verifies the seals.
 fn hash(file: &SnapshotReader, sender: &SyncSender<Chunk>) -> Result<Recorded, ReadError> {
+    let chunk_bytes = (file.file.size()? / CHUNKS_PER_FILE).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+    let chunk_bytes = chunk_bytes.next_power_of_two() as usize;
     let mut entries = EntryReader::default();
+    let (mut bytes, mut checksums) = Chunk::default();
     file.parse(|chunk| {
-        let mut checksums = Vec::new();
         let status = entries.feed(chunk, |entry| {
             if let SnapshotEntry::Znode { path, data, stat, .. } = entry {
                 checksums.push(Checksums::of(path, data, &stat));
             }
             Ok(())
         })?;
-        sender.send((chunk.to_vec(), checksums)).map_err(|_| stopped())?;
+        bytes.reserve(chunk_bytes.saturating_sub(bytes.len()));
+        bytes.extend_from_slice(chunk);
+        if bytes.len() >= chunk_bytes || status != FeedStatus::NeedMore {
+            let chunk = (mem::take(&mut bytes), mem::take(&mut checksums));
+            sender.send(chunk).map_err(|_| stopped())?;
+        }
         Ok(status)
     })
 }

@@ -13,6 +13,7 @@ use crate::budget::Budget;
 use crate::change::Change;
 use crate::collections::path_set::PathSet;
 use crate::tree::DataTree;
+use crate::znodes::node_map::PREFETCH_PATHS_MAX;
 
 /// The progress of applying one multi or closeSession to a tree.
 #[derive(Debug)]
@@ -85,6 +86,11 @@ impl IncrementalApply {
         while self.has_more() {
             if budget.is_spent() {
                 return Ok(None);
+            }
+            if let Kind::CloseSession { owned } = &self.kind
+                && owned.len().is_multiple_of(PREFETCH_PATHS_MAX)
+            {
+                tree.prefetch(owned.iter().take(PREFETCH_PATHS_MAX).map(|path| path.as_bytes()));
             }
             budget.spend(self.apply_next(tree, changes)?);
         }

@@ -19,6 +19,7 @@ use super::request::{GROWTH_BYTES_MAX, PrepRequest, set_count};
 use crate::budget::Budget;
 use crate::path;
 use crate::tree::DataTree;
+use crate::znodes::node_map::PREFETCH_PATHS_MAX;
 
 /// The progress of preparing one closeSession.
 #[derive(Debug, Default)]
@@ -55,6 +56,11 @@ impl CloseSessionPrep {
                 break false;
             }
             budget.spend(path.len());
+            if paths.len() % PREFETCH_PATHS_MAX == PREFETCH_PATHS_MAX - 1 {
+                let owned = tree.freeze_ephemerals(session);
+                let next = owned.after(Some(after)).take(PREFETCH_PATHS_MAX);
+                tree.prefetch(next.map(|path| path.as_bytes()));
+            }
             if outstanding.delete_ephemeral(tree, zxid, session, &path) {
                 self.list(&path, out);
                 paths.push(path.clone());

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::collections::name_block::NAME_BYTES_MAX;
 use crate::collections::name_set::{Name, NameSet};
 use crate::memory;
+use crate::path;
 use crate::znodes::descendants::Slot;
 
 /// The most children in a small directory. Their names are not compressed, and a change copies all.
@@ -21,7 +22,7 @@ const SHORT_PATH_BYTES: usize = 48;
 
 /// The paths at every such level are stored whole, which bounds the directories that a lookup
 /// visits.
-const WHOLE_PATH_LEVELS: usize = 8;
+const WHOLE_PATH_LEVELS: u8 = 8;
 
 const SLOT_BYTES: usize = size_of::<u32>();
 
@@ -168,7 +169,8 @@ pub(crate) fn small_name(path: &str) -> Option<&[u8]> {
     if path.len() <= SHORT_PATH_BYTES {
         return None;
     }
-    let level = path.bytes().filter(|byte| *byte == b'/').count();
-    let name = &path.as_bytes()[crate::path::name_offset(crate::path::parent(path)?)..];
+    // A sum of bytes is vectorized, and its overflow does not change the remainder.
+    let level = path.bytes().fold(0_u8, |level, byte| level.wrapping_add((byte == b'/').into()));
+    let name = &path.as_bytes()[path::name_offset(path::parent(path)?)..];
     (!level.is_multiple_of(WHOLE_PATH_LEVELS) && name.len() <= NAME_BYTES_MAX).then_some(name)
 }
