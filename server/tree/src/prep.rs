@@ -53,6 +53,11 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// digest, and the ACL and counters of a create.
 const EXTRA_BYTES: usize = 128;
 
+/// Whether a request gets a buffer of its own. A shared one is then at least three quarters full.
+fn is_large(request: &PrepRequest<'_>) -> bool {
+    request.body.len() > CHUNK_BYTES / 4
+}
+
 /// The progress of a request that can affect many znodes and is prepared incrementally.
 #[derive(Debug)]
 enum PartialPrep {
@@ -171,7 +176,7 @@ impl Prep {
     /// Returns a buffer for the request's transaction, with a header of type `op`.
     fn begin(&mut self, request: &PrepRequest<'_>, op: OpCode) -> BytesMut {
         assert!(self.unfinished.is_none(), "requests are prepared one at a time");
-        let mut out = self.take_buffer(request.body.len() + EXTRA_BYTES);
+        let mut out = self.take_buffer(request, request.body.len() + EXTRA_BYTES);
         request.header(op).encode(&mut out);
         out
     }
@@ -194,6 +199,12 @@ impl Prep {
                 out.clear();
                 encode_error(request, code, &mut out);
             }
+        }
+        if is_large(request) {
+            // The history counts only the length of a payload. That of a failed request is far
+            // below the size of its buffer.
+            let is_sparse = out.len() < out.capacity() / 2;
+            return if is_sparse { Bytes::copy_from_slice(&out) } else { out.freeze() };
         }
         let payload = out.split().freeze();
         self.chunk = out;
@@ -233,7 +244,7 @@ impl Prep {
         request: &PrepRequest<'_>,
         text: &[u8],
     ) -> Bytes {
-        let mut out = self.take_buffer(text.len() + EXTRA_BYTES);
+        let mut out = self.take_buffer(request, text.len() + EXTRA_BYTES);
         request.header(request.op).encode(&mut out);
         let (outstanding, budget) = (&mut self.outstanding, &mut Budget::new(usize::MAX));
         let mut builder =
@@ -242,13 +253,16 @@ impl Prep {
         self.finish(tree, request, result, out)
     }
 
-    /// Takes the shared buffer, or allocates a new one if it has less than `bytes` of capacity
-    /// left.
-    fn take_buffer(&mut self, bytes: usize) -> BytesMut {
+    /// Takes the shared buffer, or allocates a new one if that has too little capacity left.
+    fn take_buffer(&mut self, request: &PrepRequest<'_>, bytes: usize) -> BytesMut {
+        if is_large(request) {
+            return BytesMut::with_capacity(bytes);
+        }
         let chunk = std::mem::take(&mut self.chunk);
-        match chunk.capacity() >= bytes {
-            true => chunk,
-            false => BytesMut::with_capacity(CHUNK_BYTES.max(bytes)),
+        if chunk.capacity() >= bytes {
+            chunk
+        } else {
+            BytesMut::with_capacity(CHUNK_BYTES.max(bytes))
         }
     }
 

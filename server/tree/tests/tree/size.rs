@@ -3,7 +3,7 @@
 use crate::support::Server;
 use bytes::BytesMut;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::{CreateRequest, GivenAcl, GivenId};
+use jute::request::{CreateRequest, GivenAcl, GivenId, SetDataRequest};
 use jute::{Encode, ErrorCode, OpCode, OwnedId};
 use tree::TxnResult;
 
@@ -79,4 +79,19 @@ fn multi_whose_acls_expand_too_much_is_rejected() {
     server.prepare(SESSION, OpCode::Multi, &few);
     server.apply_all();
     assert_eq!(server.tree.node_count(), before + 10);
+}
+
+/// The history keeps thousands of transactions, and counts only their lengths.
+#[test]
+fn failed_large_write_makes_no_transaction_retain_a_large_buffer() {
+    let mut server = with_session();
+    let mut set = |bytes: usize| {
+        let data = vec![0; bytes];
+        let request = SetDataRequest { path: "/missing".into(), data: Some(&data), version: -1 };
+        server.prepare(SESSION, OpCode::SetData, &encoded(&request))
+    };
+    let [before, failed, after] = [10, 500_000, 10].map(&mut set);
+    drop(server);
+    assert_eq!(before.as_ptr_range().end, after.as_ptr(), "the small ones share their buffer");
+    assert!(failed.is_unique() && BytesMut::from(failed).capacity() < 100);
 }
