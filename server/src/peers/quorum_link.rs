@@ -373,7 +373,10 @@ async fn send(
             }
             Some(Outgoing::Tree(tree)) => {
                 let on_sent = |_| link.report_progress(deliver);
-                write_tree(&mut writer, tree, files, stall_timeout, on_sent).await
+                let is_voter = !link.is_observer.get();
+                let reader =
+                    if is_voter { SpoolReader::Voter(tree.zxid()) } else { SpoolReader::Other };
+                write_tree(&mut writer, tree, reader, files, stall_timeout, on_sent).await
             }
             Some(Outgoing::Flushed) => {
                 if !link.is_closed() {
@@ -402,11 +405,11 @@ async fn send(
 async fn write_tree(
     writer: &mut Writer<impl AsyncWrite + Unpin>,
     tree: Box<TreeStream>,
+    reader: SpoolReader,
     files: &Maintenance,
     stall_timeout: Duration,
     on_sent: impl Fn(usize),
 ) -> io::Result<()> {
-    let reader = SpoolReader::Learner(tree.zxid());
     let mut spool = Spool::start(Some(tree), files.clone(), reader)?;
     while let Some(mut chunk) = spool.next().await? {
         write_all(writer, &mut chunk, stall_timeout, &on_sent).await?;

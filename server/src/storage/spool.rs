@@ -177,7 +177,7 @@ mod tests {
         (1..=200).for_each(|zxid| drop(testkit::txns::create(&mut tree, Zxid(zxid), 10_000)));
         let chunks = || SnapshotChunks::new(tree.freeze(), Zxid(tree.last_zxid()));
         let whole = chunks().flatten().collect();
-        let spool = Spool::start(chunks(), store.maintenance(), SpoolReader::Backup).unwrap();
+        let spool = Spool::start(chunks(), store.maintenance(), SpoolReader::Other).unwrap();
         (tree, whole, spool)
     }
 

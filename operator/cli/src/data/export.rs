@@ -79,10 +79,10 @@ impl Export {
         let mut omitted_depth = usize::MAX;
         while let Some(mut entries) = walk.next().await? {
             while !entries.is_empty() {
-                let batch: Vec<VisitedZnode> =
+                let mut batch: Vec<VisitedZnode> =
                     entries.drain(..walk::batch_length(&entries)).collect();
                 let contents =
-                    walk::join_batch(batch.iter().map(|entry| read(session, entry))).await;
+                    walk::join_batch(batch.iter_mut().map(|entry| read(session, entry))).await;
                 let mut text = String::new();
                 for (entry, content) in batch.iter().zip(contents) {
                     if entry.depth > omitted_depth {
@@ -124,9 +124,13 @@ enum Content {
     Persistent(Option<Bytes>, Stat),
 }
 
-async fn read(session: &Session, entry: &VisitedZnode) -> client::Result<Content> {
-    entry.stat.clone()?;
+async fn read(session: &Session, entry: &mut VisitedZnode) -> client::Result<Content> {
+    let visited = entry.stat.clone()?;
     let (data, stat) = session.data(&entry.path).await?;
+    // The walk may have read the ACL long before. New data must not get an old, more open one.
+    if (visited.czxid, visited.aversion) != (stat.czxid, stat.aversion) {
+        (entry.acl, _) = session.acl(&entry.path).await?;
+    }
     Ok(if stat.ephemeral_owner == 0 { Content::Persistent(data, stat) } else { Content::Ephemeral })
 }
 

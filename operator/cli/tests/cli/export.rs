@@ -1,7 +1,8 @@
 //! `export` and `import`.
 
+use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::json;
 
@@ -348,4 +349,22 @@ fn commands_of_the_manual_list_and_close_open_znodes() {
     run_example("kubectl zab acl set --recursive --yes /legacy");
     assert_eq!(run_example("kubectl zab export /"), "/\n/apps\n");
     server.run(&["get", "/legacy/child"]).failure(5);
+}
+
+#[test]
+fn new_data_is_never_exported_with_an_older_acl() {
+    let server = Server::start("");
+    let large = "x".repeat(500_000);
+    let znodes = [("/app", ""), ("/app/a", &large), ("/app/a/child", ""), ("/app/b", "public")];
+    import(&server, &[], &file_of(&znodes)).success();
+    let mut command = server.command(&["export", "/app"]);
+    let mut export = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut output = export.stdout.take().unwrap();
+    // The command has visited `/app/b`, and waits for the pipe to take the large value.
+    output.read_exact(&mut [0; 10_000]).unwrap();
+    server.shell("setAcl /app/b ip:127.0.0.1:cdrwa\nset /app/b secret").success();
+    let rest = std::io::read_to_string(output).unwrap();
+    assert!(export.wait().unwrap().success());
+    let line = rest.lines().find(|line| line.contains("/app/b")).unwrap();
+    assert!(line.contains("secret") && !line.contains("world"), "{line}");
 }

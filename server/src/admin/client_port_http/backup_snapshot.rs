@@ -74,7 +74,7 @@ impl Snapshot {
         let fingerprint = logged.unwrap_or(Fingerprint::of_tree(self.tree.digest()));
         response.begin(self.headers.with(header::FINGERPRINT, fingerprint)).await?;
         let mut spool =
-            Spool::start(SnapshotChunks::new(self.tree, zxid), self.files, SpoolReader::Backup)?;
+            Spool::start(SnapshotChunks::new(self.tree, zxid), self.files, SpoolReader::Other)?;
         while let Some(chunk) = spool.next().await? {
             response.send(&chunk).await?;
         }

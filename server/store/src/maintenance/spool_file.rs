@@ -1,20 +1,22 @@
 //! A file without a name on the data volume. It holds the unsent part of a snapshot.
 
+use std::cell::Cell;
+
 use zab::Zxid;
 
 use crate::disk::Dir;
 use crate::error::Result;
-use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance, purge_all_but_newest};
+use crate::maintenance::{LOG_HEADROOM_BYTES, Maintenance, cannot_free, purge_all_but_newest};
 use crate::snapshots::snapshot_file::{self, PacedFile, SnapshotOrigin};
 
 /// Who reads a spool.
 #[derive(Clone, Copy, Debug)]
 pub enum SpoolReader {
-    /// A backup. It gets only the space that the log and the next snapshot do not need.
-    Backup,
-    /// A learner that gets the tree as of this zxid. The ensemble may depend on it, so it also gets
+    /// A backup, an observer or a standby. It gets only the space that the log and the next snapshot do not need.
+    Other,
+    /// A voter that gets the tree as of this zxid. The ensemble may depend on it, so it also gets
     /// the space of old snapshots, and that of the next one until it is written.
-    Learner(Zxid),
+    Voter(Zxid),
 }
 
 /// A queue of bytes on disk. Dropping it frees its space, and so does a crash.
@@ -24,6 +26,8 @@ pub struct SpoolFile {
     file: PacedFile,
     /// The space that must stay free, because the server stops if its log cannot grow.
     reserved_bytes: u64,
+    /// The number of snapshots that the last purge has left. Another would free nothing.
+    kept_snapshots: Cell<usize>,
     is_empty: bool,
     read_bytes: u64,
 }
@@ -39,7 +43,7 @@ impl SpoolFile {
         let guard = maintenance.history_generation.lock();
         let mut reserved_bytes = snapshot_file::estimate_next_bytes(files)? + LOG_HEADROOM_BYTES;
         drop(guard);
-        if let SpoolReader::Learner(_) = reader {
+        if let SpoolReader::Voter(_) = reader {
             // Half of this still holds the next log file.
             reserved_bytes =
                 reserved_bytes.min(2 * (maintenance.segment_bytes + LOG_HEADROOM_BYTES));
@@ -48,7 +52,15 @@ impl SpoolFile {
         let file = PacedFile::new(files.create(Dir::Data, &name)?);
         files.remove(Dir::Data, &name)?;
         let maintenance = maintenance.clone();
-        Ok(Self { maintenance, reader, file, reserved_bytes, is_empty: true, read_bytes: 0 })
+        Ok(Self {
+            maintenance,
+            reader,
+            file,
+            reserved_bytes,
+            kept_snapshots: Cell::new(1),
+            is_empty: true,
+            read_bytes: 0,
+        })
     }
 
     /// Whether the volume has more free space than is reserved.
@@ -70,15 +82,18 @@ impl SpoolFile {
     /// Whether the volume has less than `bytes` free, even after the purge that the reader merits.
     fn lacks(&self, bytes: u64) -> Result<bool> {
         let Maintenance { files, history_generation, .. } = &self.maintenance;
-        let is_short = || Ok(files.free_bytes(Dir::Data)?.is_some_and(|free| free < bytes));
-        if let SpoolReader::Learner(zxid) = self.reader
-            && is_short()?
-            && snapshot_file::list(files)?.len() > 1
-        {
-            purge_all_but_newest(files, &history_generation.lock(), Some(zxid))?;
-            files.note_full(Dir::Data);
+        let SpoolReader::Voter(zxid) = self.reader else {
+            return Ok(files.free_bytes(Dir::Data)?.is_some_and(|free| free < bytes));
+        };
+        if !cannot_free(files, Dir::Data, bytes)? {
+            return Ok(false);
         }
-        is_short()
+        if snapshot_file::list(files)?.len() > self.kept_snapshots.get() {
+            files.note_full(Dir::Data);
+            purge_all_but_newest(files, &history_generation.lock(), Some(zxid))?;
+            self.kept_snapshots.set(snapshot_file::list(files)?.len());
+        }
+        cannot_free(files, Dir::Data, bytes)
     }
 
     /// Appends `bytes`.

@@ -445,7 +445,7 @@ impl Disk for PausingDisk {
 }
 
 #[test]
-fn spool_of_a_learner_gets_the_space_of_old_snapshots_and_keeps_its_log() {
+fn spool_of_a_voter_gets_the_space_of_old_snapshots_and_keeps_its_log() {
     let disk = CrashDisk::default();
     let (mut store, mut tree) = begin(&disk);
     for counter in 1..=3 {
@@ -454,9 +454,9 @@ fn spool_of_a_learner_gets_the_space_of_old_snapshots_and_keeps_its_log() {
     }
     disk.set_free_bytes(Some((16 << 20) + 5_000));
     let has_space = |reader| SpoolFile::create(&store.maintenance(), reader)?.has_space();
-    assert!(!has_space(SpoolReader::Backup).unwrap());
+    assert!(!has_space(SpoolReader::Other).unwrap());
     assert_eq!(snapshots(&disk).len(), 4);
-    assert!(has_space(SpoolReader::Learner(Zxid::new(Epoch(1), 1))).unwrap());
+    assert!(has_space(SpoolReader::Voter(Zxid::new(Epoch(1), 1))).unwrap());
     assert_eq!(snapshots(&disk).len(), 1);
     let mut logs = names(&disk);
     logs.retain(|name| name.starts_with("log."));
