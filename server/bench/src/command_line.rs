@@ -73,7 +73,7 @@ enum Command {
         /// Write the Markdown report to this file instead of standard output.
         #[arg(long)]
         output: Option<PathBuf>,
-        /// Also replace the table of figures in this README.
+        /// Also replace the claims and the table of figures in this README.
         #[arg(long)]
         readme: Option<PathBuf>,
     },

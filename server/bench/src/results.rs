@@ -64,7 +64,7 @@ pub enum Part {
 }
 
 impl Part {
-    /// The parts that run by default. The figures of `Find` are in the page's "Other measurements".
+    /// The parts that run by default. `Clickhouse` also times `zab find`.
     pub const DEFAULT: [Self; 15] = [
         Self::Throughput,
         Self::Keeper,

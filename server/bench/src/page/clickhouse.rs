@@ -43,6 +43,7 @@ pub(super) fn section(results: &Results) -> String {
          - **Memory:** the resident size, or the live heap of a JVM.\n\
          - **Keeper:** it is [the embedded one](#clickhouse-keeper), which loads its own snapshot. \
          A client must create its tree first, so it gets only the smallest.\n\
+         - **Java:** it has its defaults and one trial. It writes a new snapshot before it serves.\n\
          - **Baseline:** the previous release of zab-server, if a row has it.\n\n\
          Each command visits {} znodes once, with the build profile of the packages. `zab diff` \
          compares the server with itself.\n{}",

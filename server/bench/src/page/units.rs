@@ -3,9 +3,13 @@
 /// The cell of a figure that was not measured.
 pub(crate) const ABSENT: &str = "–";
 
-pub(super) fn times(ratio: f64) -> String {
-    let digits = if ratio < 9.95 { 1 } else { 0 };
-    format!("**{ratio:.digits$}×**")
+pub(super) fn times(factor: f64) -> String {
+    format!("**{}×**", ratio(factor))
+}
+
+pub(super) fn ratio(factor: f64) -> String {
+    let digits = if factor < 9.95 { 1 } else { 0 };
+    format!("{factor:.digits$}")
 }
 
 pub(super) fn thousands(rate: f64) -> String {

@@ -1,18 +1,18 @@
 //! Measures the start and the memory of each server with a [tree like
 //! ClickHouse's](crate::clickhouse_tree), and the `zab` commands that visit all of it.
 
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{iter, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::local::python::with_chdb;
 use e2e::wait::poll_for;
+use jute::OpCode;
 use jute::multi::{MultiOp, MultiRequest};
-use jute::request::SetDataRequest;
-use jute::{Encode as _, OpCode};
 use serde::{Deserialize, Serialize};
 use testkit::process;
 use testkit::raw_client::RawClient;
@@ -21,15 +21,18 @@ use super::standalone::{HEAP_MIB, Standalone, TIMEOUT};
 use super::tool::Unavailable;
 use super::{keeper, large_tree, restart};
 use crate::clickhouse_tree::{self, ROOT};
+use crate::compare::plan::Row;
 use crate::cpu::{CpuTimes, children_cpu, process_figure};
+use crate::load;
 use crate::process::{Kind, delete_directory};
 use crate::requests::{create, read};
+use crate::workload::Workload;
 
 /// The number of creates in one `multi` for Keeper.
 const BATCH: usize = 500;
 
-/// The writes after which Keeper takes a snapshot and starts a log file.
-const KEEPER_SNAPSHOT_DISTANCE: usize = 100_000;
+/// The writes after which Keeper takes a snapshot.
+const KEEPER_SNAPSHOT_DISTANCE: i64 = 100_000;
 
 /// The time between two checks of a command's memory, which is gone once it has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -120,7 +123,7 @@ pub fn measure_keeper(directory: &Path, wanted: u32, trials: usize) -> Result<St
     let (mut server, empty_ms) = start("/")?;
     let empty_kib = memory(&server)?;
     let znodes = fill(server.address(), wanted)?;
-    take_keeper_snapshot(server.address(), directory, znodes)?;
+    take_keeper_snapshot(&server, directory)?;
     let mut times_ms = Vec::new();
     for _ in 0..trials {
         drop(server);
@@ -140,27 +143,44 @@ fn fill(address: SocketAddr, wanted: u32) -> Result<u32> {
         Ok(())
     })?;
     let mut client = RawClient::connect(address, 40_000)?;
-    for batch in znodes.chunks(BATCH) {
+    // Keeper has the root already.
+    for batch in znodes[1..].chunks(BATCH) {
         let ops = batch.iter().map(|(path, data)| MultiOp::Create(create(path, Some(data))));
         let request = MultiRequest { ops: ops.collect() };
         client.call(OpCode::Multi, &request)?.expect_ok(|| "create znodes".to_owned())?;
     }
-    client.close()?;
+    let (last, _) = znodes.last().context("the tree is empty")?;
+    client.call(OpCode::Exists, &read(last))?.expect_ok(|| format!("read {last}"))?;
     Ok(u32::try_from(znodes.len())?)
 }
 
 /// The embedded Keeper has no command for a snapshot, so this writes until it has taken two. It
 /// then deletes the log with the creates, which a start would read too.
-fn take_keeper_snapshot(address: SocketAddr, directory: &Path, znodes: u32) -> Result<()> {
-    let mut client = RawClient::connect(address, 40_000)?;
-    let set = SetDataRequest { path: ROOT.into(), data: None, version: -1 }.to_bytes();
-    let writes = 2 * KEEPER_SNAPSHOT_DISTANCE + BATCH - znodes as usize / BATCH;
-    client.call_all(OpCode::SetData, iter::repeat_n(set, writes), |_, response| {
-        response.expect_ok(|| format!("set {ROOT}")).map(drop)
-    })?;
-    let first_log = format!("keeper/coordination/logs/changelog_1_{KEEPER_SNAPSHOT_DISTANCE}.bin");
-    poll_for(TIMEOUT / 10, "Keeper's second snapshot", || {
-        Ok((!directory.join(&first_log).exists()).then_some(()))
+fn take_keeper_snapshot(server: &keeper::Server, directory: &Path) -> Result<()> {
+    let names = |folder: &str| {
+        let files = fs::read_dir(directory.join("keeper/coordination").join(folder));
+        let files = files.into_iter().flatten().flatten();
+        Vec::from_iter(files.map(|file| file.file_name().to_string_lossy().into_owned()))
+    };
+    let client = RefCell::new(RawClient::connect(server.address(), 100_000)?);
+    let zxid = || {
+        let mut client = client.borrow_mut();
+        client.call(OpCode::Exists, &read(ROOT)).map(|_| client.session().last_zxid)
+    };
+    let writes = Workload { keys: 100, ..Row::closed("set", "set", 48, 16).workload(TIMEOUT) };
+    let mut end = 0;
+    for count in 1..=2 {
+        // A start replays the writes after the snapshot, so they end as soon as it is due.
+        end += KEEPER_SNAPSHOT_DISTANCE + 2_000;
+        load::run_until(&writes, &server.target(), || zxid().ok().is_none_or(|zxid| zxid > end))?;
+        poll_for(TIMEOUT / 30, "Keeper's snapshot", || {
+            let names = names("snapshots");
+            let is_complete = names.iter().all(|name| name.starts_with("snapshot_"));
+            Ok((names.len() == count && is_complete).then_some(()))
+        })?;
+    }
+    poll_for(TIMEOUT / 30, "Keeper to delete its first log", || {
+        Ok(names("logs").iter().all(|name| !name.starts_with("changelog_1_")).then_some(()))
     })
 }
 

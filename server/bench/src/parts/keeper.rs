@@ -97,7 +97,7 @@ impl Server {
         self.process.id()
     }
 
-    fn target(&self) -> Target {
+    pub(super) fn target(&self) -> Target {
         Target {
             servers: vec![self.address()],
             processes: vec![self.id()],
