@@ -4,6 +4,7 @@
 //! role of the remote end.
 
 mod digests;
+mod extensions;
 mod lease_updates;
 mod notifications;
 mod tree_budgets;
@@ -24,8 +25,7 @@ use secrecy::ExposeSecret as _;
 use store::EnsembleId;
 use zab::{Capabilities, Epoch, Extensions, Membership, Message, Millis, RunKind, ServerId, Zxid};
 
-use self::notifications::{parse_summary, summary_text};
-
+pub use self::extensions::HANDSHAKE_BYTES_MAX;
 pub use self::lease_updates::{decode_lease_update, encode_lease_update};
 pub use self::notifications::{
     config_text_of, decode_notification, encode_notification, ensemble_of_notification,
@@ -199,47 +199,14 @@ fn extend_identities<'a>(present: Option<Vec<Id<'a>>>, added: Id<'a>, out: &mut 
     Some(present.into_iter().flatten().chain([added]).collect::<Vec<_>>()).encode(out);
 }
 
-/// The auth scheme under which FOLLOWERINFO, OBSERVERINFO and LEADERINFO carry the names of
-/// [`Capabilities`], separated by commas.
-const CAPABILITIES_SCHEME: &str = "capabilities";
-
-/// The auth scheme under which a learner's handshake carries [`Extensions::session_grace_ms`].
-const SESSION_GRACE_SCHEME: &str = "session-grace-ms";
-
-/// The auth scheme under which a learner's handshake carries [`Extensions::required`].
-const REQUIRED_SCHEME: &str = "required-history";
-
-/// Returns the identity list for `extensions`. It is null without any, as in Apache ZooKeeper.
-fn encode_extensions(extensions: Extensions) -> Option<Vec<Id<'static>>> {
-    let Extensions { capabilities, session_grace_ms, required } = extensions;
-    let mut identities = Vec::new();
-    if capabilities != Capabilities::NONE {
-        let names = capabilities.names().collect::<Vec<_>>().join(",");
-        identities.push(Id { scheme: CAPABILITIES_SCHEME, id: names.into() });
-    }
-    if session_grace_ms > 0 {
-        let id = session_grace_ms.to_string().into();
-        identities.push(Id { scheme: SESSION_GRACE_SCHEME, id });
-    }
-    if required != zab::StateSummary::default() {
-        identities.push(Id { scheme: REQUIRED_SCHEME, id: summary_text(required).into() });
-    }
-    (!identities.is_empty()).then_some(identities)
-}
-
-/// Returns the extensions in an identity list. One that is malformed counts as absent.
+/// Returns the extensions in an identity list, unless they are those of too old a release.
 fn decode_extensions(identities: Option<Vec<Id<'_>>>) -> Result<Extensions, Error> {
-    let identities = identities.unwrap_or_default();
-    let find = |scheme| identities.iter().find(|it| it.scheme == scheme).map_or("", |it| &*it.id);
-    let capabilities = Capabilities::from_names(find(CAPABILITIES_SCHEME).split(','));
-    if capabilities.contains(Capabilities::LEASES)
-        && !capabilities.contains(Capabilities::LEASE_UPDATES)
-    {
+    let extensions = extensions::decode(&identities.unwrap_or_default());
+    let has = |capability| extensions.capabilities.contains(capability);
+    if has(Capabilities::LEASES) && !has(Capabilities::LEASE_UPDATES) {
         return Err(Error::OlderServer);
     }
-    let session_grace_ms = find(SESSION_GRACE_SCHEME).parse().unwrap_or(0);
-    let required = parse_summary(find(REQUIRED_SCHEME)).unwrap_or_default();
-    Ok(Extensions { capabilities, session_grace_ms, required })
+    Ok(extensions)
 }
 
 /// Returns the password state in a packet's identity list, if it has one.
@@ -267,13 +234,14 @@ fn encode_zab(message: &Message, to: RemoteRole, out: &mut BytesMut) {
             };
             let data = info.to_bytes();
             let packet = QuorumPacket::with_data(packet, accepted.start().0, &data);
-            return QuorumPacket { authinfo: encode_extensions(*extensions), ..packet }.encode(out);
+            return QuorumPacket { authinfo: extensions::encode(*extensions), ..packet }
+                .encode(out);
         }
         Message::LeaderInfo { epoch, capabilities } => {
             let data = PROTOCOL_VERSION.to_be_bytes();
             let packet = QuorumPacket::with_data(PacketType::LeaderInfo, epoch.start().0, &data);
             let extensions = Extensions { capabilities: *capabilities, ..Extensions::default() };
-            return QuorumPacket { authinfo: encode_extensions(extensions), ..packet }.encode(out);
+            return QuorumPacket { authinfo: extensions::encode(extensions), ..packet }.encode(out);
         }
         Message::AckEpoch { current, last } => {
             let data = current.map_or(-1, |epoch| epoch.0.cast_signed()).to_be_bytes();
@@ -379,7 +347,9 @@ pub fn add_ensemble(
     out: &mut BytesMut,
 ) {
     let present = match message {
-        PeerMessage::Zab(Message::LearnerInfo { extensions, .. }) => encode_extensions(*extensions),
+        PeerMessage::Zab(Message::LearnerInfo { extensions, .. }) => {
+            extensions::encode(*extensions)
+        }
         PeerMessage::Zab(Message::Ping { .. }) if to == RemoteRole::Learner => None,
         _ => return,
     };

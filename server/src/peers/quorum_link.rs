@@ -35,9 +35,6 @@ use crate::storage::spool::Spool;
 /// buffer is filled before a new one is allocated.
 const READ_LEN: usize = 64 * 1024;
 
-/// The maximum size of a learner's handshake. Apache ZooKeeper's has 40 bytes.
-const HANDSHAKE_LEN_MAX: usize = 256;
-
 /// The minimum free space in the read buffer. Below this, a new buffer is allocated.
 const READ_LEN_MIN: usize = 8 * 1024;
 
@@ -484,10 +481,12 @@ pub(super) async fn read_handshake(
                 "the peer uses SASL; set quorum.auth.enableSasl=true on this server",
             ));
         }
-        if let Some(packet) = quorum::take_packet(read, HANDSHAKE_LEN_MAX).map_err(invalid)? {
+        if let Some(packet) =
+            quorum::take_packet(read, wire::HANDSHAKE_BYTES_MAX).map_err(invalid)?
+        {
             break packet;
         }
-        if stream.read_buf(&mut read.limit(HANDSHAKE_LEN_MAX)).await? == 0 {
+        if stream.read_buf(&mut read.limit(wire::HANDSHAKE_BYTES_MAX)).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     };

@@ -58,7 +58,10 @@ impl Capabilities {
     /// The layer above compresses the state that follows SNAP.
     pub const COMPRESSED_SNAP: Self = Self(4096);
 
-    /// Each capability with its name on the wire.
+    /// The bit of the first capability that travels as a number.
+    const FIRST_NUMBERED: u32 = Self::RAISE_COUNTERS.0.ilog2();
+
+    /// Each capability with its name.
     const NAMED: &[(Self, &str)] = &[
         (Self::HEARTBEATS, "heartbeats"),
         (Self::LEASES, "leases"),
@@ -90,6 +93,20 @@ impl Capabilities {
     /// Returns the names of the capabilities in this set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         Self::NAMED.iter().filter(move |(one, _)| self.contains(*one)).map(|(_, name)| *name)
+    }
+
+    /// Returns the capabilities that travel by name, and the bits of the others. The names of all
+    /// would not fit in a learner's handshake.
+    #[must_use]
+    pub fn split_numbered(self) -> (Self, u64) {
+        (Self(self.0 % (1 << Self::FIRST_NUMBERED)), (self.0 >> Self::FIRST_NUMBERED).into())
+    }
+
+    /// Adds the capabilities with these bits of [`Self::split_numbered`], and ignores unknown ones.
+    #[must_use]
+    pub fn with_numbered(self, bits: u64) -> Self {
+        let known = Self::NAMED.iter().map(|(capability, _)| *capability);
+        known.filter(|capability| capability.split_numbered().1 & bits != 0).fold(self, Self::union)
     }
 
     /// Whether this set has all capabilities of `other`.

@@ -86,11 +86,11 @@ fn append_line(prefix: &str, value: &str, text: &mut String) {
     text.extend(["\n", prefix, value]);
 }
 
-pub(super) fn summary_text(summary: StateSummary) -> String {
+fn summary_text(summary: StateSummary) -> String {
     format!("{}:{}", summary.current.0, summary.last.0)
 }
 
-pub(super) fn parse_summary(text: &str) -> Option<StateSummary> {
+fn parse_summary(text: &str) -> Option<StateSummary> {
     let (current, last) = text.split_once(':')?;
     Some(StateSummary { current: Epoch(current.parse().ok()?), last: Zxid(last.parse().ok()?) })
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod fixture;
+mod handshake;
 
 mod costly_watchers;
 mod ensemble_id_check;
