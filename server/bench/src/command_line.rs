@@ -57,7 +57,7 @@ enum Command {
     Snapshot {
         /// The server's dataDir.
         directory: PathBuf,
-        /// Approximate number of znodes.
+        /// Number of znodes. It is rounded up to a multiple of 10,000.
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
         znodes: u32,
     },

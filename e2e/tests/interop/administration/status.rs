@@ -17,7 +17,7 @@ fn status_shows_apache_members_and_needs_a_leader_that_reports_who_is_in_sync() 
         ensure!(ensemble.wait_until_new_leader(&[1, 2, 3])? == leader);
         ensemble.wait_until_in_sync(&[1, 2, 3])?;
         let status = |option: &str| {
-            let servers = ensemble.addresses(&[3, 1, 2]).join(",");
+            let servers = ensemble.addresses(&[3, 1, 2]);
             let mut command = process::command(e2e::zab_binary());
             command.args(["status", "--server", &servers, option]).output_in_time()
         };

@@ -58,8 +58,8 @@ fn claims(results: &Results) -> String {
          reads. Synchronous Java clients get {java_client} times as many.\n\
          - **Large trees cost less.** One like ClickHouse's takes {memory} for each znode and \
          starts in {start}, against {apache_memory} and {apache_start}.\n\
-         - **You can [go back](docs/moving.md#choose-a-method).** The files are ZooKeeper's own \
-         format. It starts on zab's snapshot of a million znodes in {apache_restart}.\n"
+         - **You can [go back](docs/moving.md#choose-a-method).** The file formats are the \
+         same. ZooKeeper starts on zab's snapshot of a million znodes in {apache_restart}.\n"
     )
 }
 
@@ -79,21 +79,27 @@ fn figures(results: &Results) -> String {
     let deep_start = format!(
         "Start with {} million znodes like ClickHouse's{}",
         DEEP_ZNODES / 1_000_000,
-        other_release(results, Part::Clickhouse)
-            .map_or_default(|it| format!(" (zab-server {})", it.0))
+        release_note(results, Part::Clickhouse)
     );
+    let deep_memory =
+        format!("Memory per znode of that tree{}", release_note(results, Part::Clickhouse));
     let across_zones = format!(
         "Durable write on a follower, with a round trip of {ROUND_TRIP_MS} ms between zones{}",
-        other_release(results, Part::Zones).map_or_default(|it| format!(" (zab-server {})", it.0))
+        release_note(results, Part::Zones)
     );
     let rows = [
         ("Pipelined durable writes", 3, rates("set 48×16")),
         ("Pipelined reads", 3, rates("read 48×16")),
         ("Multis of ten operations", 1, application("multi of ten 16×4")),
         (&across_zones, 3, write_across_zones(results)),
-        ("Pause of Java clients when the leader is killed", 3, pause(results, Fault::Killed)),
+        (
+            "Pause of the other servers' Java clients when the leader is killed",
+            3,
+            pause(results, Fault::Killed),
+        ),
+        ("Pause of Java clients when the leader hangs", 3, pause(results, Fault::Hung)),
         (&deep_start, 1, deep_tree(results, start_time)),
-        ("Memory per znode of that tree", 1, deep_tree(results, |it| bytes(it.bytes_each))),
+        (&deep_memory, 1, deep_tree(results, |it| bytes(it.bytes_each))),
         ("Start from zab's snapshot of a million znodes", 1, restart(results)),
         (
             "Requests of 16 synchronous Java clients, half reads",
@@ -117,6 +123,11 @@ fn figures(results: &Results) -> String {
         results.machine.zookeeper
     );
     table(&header, rows)
+}
+
+/// Names the release of a part, if it is not the one in the header.
+fn release_note(results: &Results, part: Part) -> String {
+    other_release(results, part).map_or_default(|it| format!(" (zab-server {})", it.0))
 }
 
 fn rate(per_second: f64) -> String {
