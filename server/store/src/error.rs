@@ -66,7 +66,10 @@ pub enum Error {
         what: String,
     },
     /// Another process uses a directory.
-    #[error("{}: the directory is locked by another process. Stop that process first", path.display())]
+    #[error(
+        "{}: the directory is locked by another process. Stop that process first",
+        path.display()
+    )]
     Locked {
         /// The directory.
         path: PathBuf,

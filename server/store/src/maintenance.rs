@@ -398,8 +398,8 @@ pub(crate) fn purge_for_log(
 }
 
 /// Purges all but the newest complete snapshot and its log if the next snapshot may not fit. A
-/// volume of three times the data size is then sufficient. The log after `retain_after` is kept for a
-/// learner, until the volume is nearly full.
+/// volume of three times the data size is then sufficient. The log after `retain_after` is kept for
+/// a learner, until the volume is nearly full.
 pub(crate) fn purge_if_low_on_space(
     files: &Files,
     history: &HistoryGeneration,

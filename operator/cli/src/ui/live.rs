@@ -145,7 +145,8 @@ impl Live {
                 Some(event) = events.recv() => match event {
                     Event::Watch { path, .. } => self.invalidate(self.session().relative(&path)),
                     Event::Connected { server, session_id } => {
-                        let answer = timeout(REFRESH, client::server_summary(&server, endpoint.tls.as_ref())).await;
+                        let summary = client::server_summary(&server, endpoint.tls.as_ref());
+                        let answer = timeout(REFRESH, summary).await;
                         let version = answer.ok().and_then(Result::ok).unwrap_or_default();
                         self.session.borrow_mut().unimplemented = unimplemented(&version);
                         self.shown.borrow_mut().values_mut().for_each(|it| it.read_at = None);

@@ -107,8 +107,8 @@ pub fn measure(
     Ok(Starts { znodes, times_ms, bytes_each })
 }
 
-/// Like [`measure`], for the Keeper that chdb embeds. It reads no snapshot of ZooKeeper, so a client
-/// creates about `wanted` znodes first.
+/// Like [`measure`], for the Keeper that chdb embeds. It reads no snapshot of ZooKeeper, so a
+/// client creates about `wanted` znodes first.
 pub fn measure_keeper(directory: &Path, wanted: u32, trials: usize) -> Result<Starts> {
     let python = with_chdb().context(Unavailable("it needs Python, and chdb-core from PyPI"))?;
     let start = |path: &str| {

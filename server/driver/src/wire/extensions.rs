@@ -7,7 +7,8 @@
 //!
 //! A learner's handshake has little room, so the first list has two short items. After `+` are the
 //! [numbered capabilities](Capabilities::split_numbered). After `@` are the epoch and the zxid of
-//! [`Extensions::required`]. All three are hexadecimal. A server ignores items that it does not know.
+//! [`Extensions::required`]. All three are hexadecimal. A server ignores items that it does not
+//! know.
 
 use jute::data::Id;
 use zab::{Capabilities, Epoch, Extensions, StateSummary, Zxid};

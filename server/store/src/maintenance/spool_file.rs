@@ -12,7 +12,8 @@ use crate::snapshots::snapshot_file::{self, PacedFile, SnapshotOrigin};
 /// Who reads a spool.
 #[derive(Clone, Copy, Debug)]
 pub enum SpoolReader {
-    /// A backup, an observer or a standby. It gets only the space that the log and the next snapshot do not need.
+    /// A backup, an observer or a standby. It gets only the space that the log and the next
+    /// snapshot do not need.
     Other,
     /// A voter that gets the tree as of this zxid. The ensemble may depend on it, so it also gets
     /// the space of old snapshots, and that of the next one until it is written.

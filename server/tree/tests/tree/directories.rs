@@ -43,7 +43,8 @@ proptest! {
         for (step, path) in paths.iter().enumerate() {
             if model.contains(path) {
                 let below = format!("{path}/");
-                let subtree = model.extract_if(.., |it: &String| it == path || it.starts_with(&below));
+                let subtree =
+                    model.extract_if(.., |it: &String| it == path || it.starts_with(&below));
                 Vec::from_iter(subtree).iter().rev().for_each(|path| delete(&mut tree, path));
             } else {
                 let lineage = Vec::from_iter(tree::path::ancestors(path));
