@@ -12,10 +12,11 @@ fn status_shows_apache_members_and_needs_a_leader_that_reports_who_is_in_sync() 
     let mut ensemble = Ensemble::new("status-mixed", &[Zab, Zab, Java])?;
     // The highest id of two wins, and the third joins.
     for (first, leader) in [([1, 2], 2), ([1, 3], 3)] {
-        ensemble.serve(&first)?;
-        ensemble.start(5 - leader)?;
+        // The members share a host, so only the client ports in their lines tell them apart.
+        first.iter().try_for_each(|id| ensemble.start_among(*id, &[1, 2, 3]))?;
+        ensemble.wait_until_new_leader(&first)?;
+        ensemble.start_among(5 - leader, &[1, 2, 3])?;
         ensure!(ensemble.wait_until_new_leader(&[1, 2, 3])? == leader);
-        ensemble.wait_until_in_sync(&[1, 2, 3])?;
         let status = |option: &str| {
             let servers = ensemble.addresses(&[3, 1, 2]);
             let mut command = process::command(e2e::zab_binary());
