@@ -18,6 +18,9 @@ impl Looking {
     ) {
         if server.lacks_required_history() {
             close(link, "another voter has a better history than this server", outputs);
+        } else if !server.may_support_any() {
+            // The learner decided before a restart. It would report no history while it waits.
+            close(link, "this server cannot vote yet", outputs);
         } else if server.sync_wait.abstains {
             close(link, "this server waits for its disk before it votes", outputs);
         } else if server.abstains() || server.declines_leadership() {

@@ -53,7 +53,26 @@ impl Leading {
             && notification.round >= server.round
             && notification.vote > server.vote
             && server.configurations.is_voter(from);
-        has_lost.then_some(Transition::Look)
+        (has_lost || self.has_lost_electors(server, from, notification)).then_some(Transition::Look)
+    }
+
+    /// Whether this prospective leader needs `from`, which has restarted without a vote since the
+    /// election. That voter waits for a history, which only a looking server reports.
+    fn has_lost_electors(&self, server: &mut Server, from: ServerId, heard: &Notification) -> bool {
+        let asks =
+            heard.vote.zxid < Zxid::ZERO && heard.history.is_some_and(|it| it.wants_response);
+        if self.stage == Stage::Broadcast || !asks || !server.election_participants.contains(&from)
+        {
+            return false;
+        }
+        server.election_participants.retain(|id| *id != from);
+        let mut remaining = server.configurations.voters();
+        remaining.retain(|id| {
+            *id == server.id()
+                || server.election_participants.contains(id)
+                || (*id != from && self.learners.contains(*id))
+        });
+        !server.configurations.is_quorum(&remaining)
     }
 
     /// Sends each looking voter a LOOKING vote for this server, in the round after the voter's own.

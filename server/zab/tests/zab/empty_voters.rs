@@ -259,6 +259,37 @@ fn followers_of_the_first_leader_wait_if_both_return_empty() {
     }
 }
 
+/// Two voters elect a leader, and one of them returns on a doubtful volume after each event.
+#[test]
+fn voter_that_returns_without_a_vote_ends_the_election_that_relied_on_it() {
+    for (cell, failure_timeout_ms) in [("c-c", 0), ("c-c", 500), ("c-s", 0), ("c-s", 500)] {
+        for events in 0.. {
+            let mut cluster = prepare(cell, true, failure_timeout_ms);
+            ids_of(cell, "cs").into_iter().for_each(|id| cluster.start(id, false));
+            for _ in 0..events {
+                if let Some(event) = cluster.events().first() {
+                    cluster.fire(*event);
+                } else {
+                    cluster.now = cluster.next_wake().expect("an election has timers");
+                    cluster.tick();
+                }
+            }
+            if cluster.leader().is_some() {
+                break;
+            }
+            cluster.crash(ServerId(3), 0);
+            for id in [ServerId(2), ServerId(3)] {
+                cluster.server(id).disk.right_with_history =
+                    VoteRight::WithAllVoters(Doubt::Volume);
+                cluster.start(id, false);
+            }
+            cluster.run(ELECTIONS_MS);
+            assert!(cluster.leader().is_some(), "{cell} after {events} events");
+            assert_outcome(&cluster, cell, Serves(3));
+        }
+    }
+}
+
 #[test]
 fn each_server_of_a_rebuilt_majority_names_the_cause() {
     let cluster = start("cff", true, 0);
