@@ -111,7 +111,6 @@ pub async fn run(mut options: Options) -> anyhow::Result<()> {
         identity = options.identity,
         "connected to the API server"
     );
-    // An older API server drops the resize policy, which operators up to 0.4.0 take for an edit.
     let minor = version.minor.trim_end_matches('+').parse::<u32>();
     options.settings.can_resize_pods = minor.is_ok_and(|minor| minor >= RESIZE_MINOR_MIN);
     ready.store(true, Ordering::Release);

@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use clap::{Parser, Subcommand, ValueEnum};
 use planner::crd;
 use planner::model::desired::Settings;
@@ -93,17 +93,6 @@ impl RunArguments {
         };
         self.cluster_domain.clone().or_else(of_pod).filter(|domain| !domain.is_empty())
     }
-
-    /// Fails if only the removed variable `WATCH_NAMESPACE` limits what the operator watches.
-    fn check_watched_namespaces(&self) -> anyhow::Result<()> {
-        let removed = std::env::var("WATCH_NAMESPACE").unwrap_or_default();
-        ensure!(
-            removed.is_empty() || !self.watch_namespaces.is_empty(),
-            "WATCH_NAMESPACE was removed, and the operator would watch all namespaces. Pass \
-             --watch-namespaces={removed}, or set watchNamespaces in the values of the chart."
-        );
-        Ok(())
-    }
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -138,7 +127,6 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn run(arguments: RunArguments) -> anyhow::Result<()> {
-    arguments.check_watched_namespaces()?;
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)

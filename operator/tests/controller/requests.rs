@@ -307,7 +307,7 @@ async fn unanswered_read_does_not_affect_other_observations() {
 
 /// Runs the operator's binary until it lists `ZabCluster`s, and returns that request. If it lists
 /// none, the error is its log.
-async fn first_list(arguments: &[&str], variables: &[(&str, &str)]) -> Result<String, String> {
+async fn first_list(arguments: &[&str]) -> Result<String, String> {
     let (fake, _) = Fake::start("/zabclusters", Behavior::Hang).await;
     let directory = tempfile::tempdir().unwrap();
     let kubeconfig = directory.path().join("kubeconfig");
@@ -322,7 +322,6 @@ async fn first_list(arguments: &[&str], variables: &[(&str, &str)]) -> Result<St
         .args(arguments)
         .env_clear()
         .env("KUBECONFIG", &kubeconfig)
-        .envs(variables.iter().copied())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
@@ -339,16 +338,10 @@ async fn first_list(arguments: &[&str], variables: &[(&str, &str)]) -> Result<St
 }
 
 #[tokio::test]
-async fn removed_watch_namespace_never_makes_the_operator_watch_all_namespaces() {
-    let log = first_list(&["--watch-namespace=team-a"], &[]).await.unwrap_err();
+async fn only_watch_namespaces_limits_what_the_operator_watches() {
+    let log = first_list(&["--watch-namespace=team-a"]).await.unwrap_err();
     assert!(log.contains("--watch-namespaces"), "{log}");
-
-    let variable = [("WATCH_NAMESPACE", "team-a")];
-    let log = first_list(&[], &variable).await.unwrap_err();
-    assert!(log.contains("Pass --watch-namespaces=team-a"), "{log}");
-    let list = first_list(&["--watch-namespaces=team-a"], &variable).await.unwrap();
+    let list = first_list(&["--watch-namespaces=team-a"]).await.unwrap();
     assert_eq!(list, "GET /apis/zab.dev/v1/namespaces/team-a/zabclusters");
-
-    let list = first_list(&[], &[("WATCH_NAMESPACE", "")]).await.unwrap();
-    assert_eq!(list, "GET /apis/zab.dev/v1/zabclusters");
+    assert_eq!(first_list(&[]).await.unwrap(), "GET /apis/zab.dev/v1/zabclusters");
 }

@@ -87,10 +87,6 @@ pub struct Status {
     pub digests: DigestStatus,
     /// How new sessions get their passwords.
     pub session_passwords: SessionPasswords,
-    /// Always true. Without it, the operator of 0.9.0 creates no user.
-    pub stored_users: bool,
-    /// Always true. Without it, the operator of 0.9.0 reports users' certificates as unusable.
-    pub user_certificates: bool,
 }
 
 impl Status {

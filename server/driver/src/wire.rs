@@ -23,7 +23,7 @@ use replica::{
 };
 use secrecy::ExposeSecret as _;
 use store::EnsembleId;
-use zab::{Capabilities, Epoch, Extensions, Membership, Message, Millis, RunKind, ServerId, Zxid};
+use zab::{Epoch, Extensions, Membership, Message, Millis, RunKind, ServerId, Zxid};
 
 pub use self::extensions::HANDSHAKE_BYTES_MAX;
 pub use self::lease_updates::{decode_lease_update, encode_lease_update};
@@ -96,9 +96,6 @@ pub enum Error {
     /// A lease has no number.
     #[error("PING: the lease is malformed")]
     Lease,
-    /// The peer's first packet names leases without their updates.
-    #[error("the peer runs a zab-server that is too old; upgrade to 0.9.0 first")]
-    OlderServer,
 }
 
 /// Encodes a message for a peer with the role `to`, and appends it to `out`.
@@ -197,16 +194,6 @@ fn add_identity(scheme: &str, id: &str, out: &mut BytesMut) {
 fn extend_identities<'a>(present: Option<Vec<Id<'a>>>, added: Id<'a>, out: &mut BytesMut) {
     out.truncate(out.len() - present.to_bytes().len());
     Some(present.into_iter().flatten().chain([added]).collect::<Vec<_>>()).encode(out);
-}
-
-/// Returns the extensions in an identity list, unless they are those of too old a release.
-fn decode_extensions(identities: Option<Vec<Id<'_>>>) -> Result<Extensions, Error> {
-    let extensions = extensions::decode(&identities.unwrap_or_default());
-    let has = |capability| extensions.capabilities.contains(capability);
-    if has(Capabilities::LEASES) && !has(Capabilities::LEASE_UPDATES) {
-        return Err(Error::OlderServer);
-    }
-    Ok(extensions)
 }
 
 /// Returns the password state in a packet's identity list, if it has one.
@@ -393,12 +380,15 @@ pub fn decode(packet: &Bytes, from: RemoteRole) -> Result<Received, Error> {
     let malformed = |source| Error::Malformed { packet: packet_type, source };
     let payload = || packet.slice_ref(bytes);
     let message = match packet_type {
-        PacketType::FollowerInfo | PacketType::ObserverInfo => {
-            decode_learner_info(packet_type, zxid, bytes, decode_extensions(authinfo)?)
-                .map_err(malformed)?
-        }
+        PacketType::FollowerInfo | PacketType::ObserverInfo => decode_learner_info(
+            packet_type,
+            zxid,
+            bytes,
+            extensions::decode(&authinfo.unwrap_or_default()),
+        )
+        .map_err(malformed)?,
         PacketType::LeaderInfo => {
-            let capabilities = decode_extensions(authinfo)?.capabilities;
+            let capabilities = extensions::decode(&authinfo.unwrap_or_default()).capabilities;
             Message::LeaderInfo { epoch: zxid.epoch(), capabilities }
         }
         PacketType::Heartbeat => {

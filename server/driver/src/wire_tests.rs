@@ -1,6 +1,6 @@
 //! Checks every message against the bytes that Apache ZooKeeper 3.9 sends, and round-trips it.
 
-use zab::{Notification, PreVote, ServerState, Vote};
+use zab::{Capabilities, Notification, PreVote, ServerState, Vote};
 
 use super::*;
 
@@ -446,7 +446,7 @@ fn handshake_carries_the_extensions_beside_the_ensemble_id() {
 #[test]
 fn unknown_capability_is_ignored() {
     let identities = vec![Id { scheme: "capabilities", id: "later,heartbeats".into() }];
-    assert_eq!(decode_extensions(Some(identities)).unwrap().capabilities, Capabilities::HEARTBEATS);
+    assert_eq!(extensions::decode(&identities).capabilities, Capabilities::HEARTBEATS);
 }
 
 #[test]
@@ -529,23 +529,6 @@ fn lease_is_a_ping_with_the_scheme_lease() {
         let read = decode(&bytes_of(hex), sender(to)).unwrap();
         let Received::Message(PeerMessage::Lease { id, sessions }) = read else { panic!() };
         assert_eq!((id, &sessions[..]), (sent, &b"s"[..]));
-    }
-}
-
-#[test]
-fn peer_with_leases_but_without_their_updates_is_refused_at_its_first_packet() {
-    let capabilities = Capabilities::LEASES;
-    let learner_info = Message::LearnerInfo {
-        id: ServerId(1),
-        membership: Membership::Voter,
-        accepted: Epoch(2),
-        config_version: 0,
-        extensions: Extensions { capabilities, ..Default::default() },
-    };
-    let leader_info = Message::LeaderInfo { epoch: Epoch(3), capabilities };
-    for (message, to) in [(learner_info, RemoteRole::Leader), (leader_info, RemoteRole::Learner)] {
-        let error = decode(&encoded(&PeerMessage::Zab(message), to), sender(to)).unwrap_err();
-        assert!(error.to_string().ends_with("upgrade to 0.9.0 first"), "{error}");
     }
 }
 

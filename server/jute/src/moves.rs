@@ -42,7 +42,7 @@ pub const OUTDATED_TIMEOUT_MS: i32 = -1;
 pub const EXECUTED_SESSION_ID: i64 = -1;
 
 /// The zxid in the reply header of a [`GoAway`] after which the session may come back. It is 0 in a
-/// rebalance, and from release 0.9.0, whose proxy would reject a longer message.
+/// rebalance.
 pub const MAY_RETURN_ZXID: i64 = -1;
 
 /// The highest [`Condition::attempt`]. A move ends long before it has made as many.

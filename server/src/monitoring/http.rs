@@ -226,8 +226,6 @@ pub(crate) fn describe(status: &ServerStatus) -> Status {
             mode: status.session_passwords.name().to_owned(),
             needed_by: status.session_passwords.needed_by().iter().map(|id| id.0).collect(),
         },
-        stored_users: true,
-        user_certificates: true,
     }
 }
 

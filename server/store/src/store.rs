@@ -425,8 +425,6 @@ impl Store {
             self.epochs.accepted
         );
         let received = self.received.take((zxid, tree.digest(), self.compression));
-        // The previous release refuses the leader's bytes if they lack an ACL.
-        let received = received.filter(|_| !tree.has_unknown_acls());
         self.unless_poisoned(|store| {
             let history_generation = store.history_generation.clone();
             let guard = history_generation.advance();

@@ -405,7 +405,6 @@ impl DataTree {
             sessions: self.sessions.clone(),
             digest: self.digest(),
             last_zxid: self.last_zxid,
-            has_unknown_acls: self.unknown_acls.is_some(),
             pressure: self.pressure.subscribe(self.nodes.copied_bytes(), self.nodes.lookup_bytes()),
         }
     }
@@ -536,7 +535,6 @@ pub struct FrozenTree {
     pub(crate) sessions: OrdMap<i64, i32>,
     digest: i64,
     last_zxid: i64,
-    pub(crate) has_unknown_acls: bool,
     pressure: PressureReceiver,
 }
 

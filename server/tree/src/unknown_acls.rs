@@ -10,7 +10,7 @@
 use jute::data::{Acl, Id};
 
 use crate::acl::AclList;
-use crate::tree::{DataTree, FrozenTree};
+use crate::tree::DataTree;
 
 /// Returns the list that stands in for an unknown one. It needs an entry, because an empty list
 /// permits everything. The entry is valid in a request, so an export of the znode can be imported.
@@ -27,13 +27,5 @@ impl DataTree {
         let unknown = placeholder();
         paths.retain(|path| self.get(path).is_some_and(|node| *self.acl(node) == unknown));
         Some(paths)
-    }
-}
-
-impl FrozenTree {
-    /// Whether the tree is from a snapshot that lacked an ACL.
-    #[must_use]
-    pub const fn has_unknown_acls(&self) -> bool {
-        self.has_unknown_acls
     }
 }

@@ -9,12 +9,7 @@ pub struct Release {
 
 impl Release {
     /// The oldest release whose servers the operator fully supports.
-    pub const OLDEST_SUPPORTED: Self = Self { major: 0, minor: 9 };
-    /// The first release whose running servers get TLS by default. Older ones support it too, but
-    /// an upgrade of the operator alone must restart no server.
-    pub const DEFAULT_TLS: Self = Self { major: 0, minor: 10 };
-    /// The first release whose followers commit a write without waiting for the leader's COMMIT.
-    pub const EARLY_COMMIT: Self = Self { major: 0, minor: 10 };
+    pub const OLDEST_SUPPORTED: Self = Self { major: 0, minor: 10 };
     /// The first release that uses a raised memory limit without a restart.
     pub const FOLLOWS_MEMORY_LIMIT: Self = Self { major: 0, minor: 11 };
 

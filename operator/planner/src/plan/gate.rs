@@ -475,6 +475,9 @@ impl fmt::Display for OlderServer {
             Self::Reported { pod, version } => write!(f, "Pod {pod} runs release {version}.")?,
             Self::FixedMembers => f.write_str("The pods were created by release 0.1.0.")?,
         }
-        f.write_str(" Upgrade to 0.9.0 first: set spec.version or spec.image of the ZabCluster.")
+        f.write_str(
+            " Upgrade to 0.10.0 first, by way of 0.9.0 if the servers are older: set \
+             spec.version or spec.image of the ZabCluster.",
+        )
     }
 }

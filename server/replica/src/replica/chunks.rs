@@ -154,7 +154,7 @@ impl Replica {
         }
         self.after_applying(now, &decoded.header, result, outputs);
         if zxid == fuzzy_until && !is_synchronizing {
-            self.finish_replay(now, outputs);
+            self.finish_replay(outputs);
         }
     }
 

@@ -242,7 +242,7 @@ impl Replica {
             member_status
         {
             self.start_serving(now, epoch, outputs);
-            self.bound_replay(now, outputs);
+            self.bound_replay(outputs);
         }
         if self.config.features.snapshot_on_leading
             && matches!(self.role, Role::Leader(_))

@@ -7,17 +7,17 @@
 use zab::{Capabilities, Zxid};
 
 use super::{Replica, Role};
-use crate::io::{Now, Output, Report};
+use crate::io::{Output, Report};
 
 impl Replica {
     /// Decides where the replay ends. Call it when the server starts to lead or to follow.
-    pub(super) fn bound_replay(&mut self, now: Now, outputs: &mut Vec<Output>) {
+    pub(super) fn bound_replay(&mut self, outputs: &mut Vec<Output>) {
         let has_apache_leader = matches!(self.role, Role::Learner(_))
             && self.zab.leader_capabilities() == Capabilities::NONE;
         let fuzzy_until = if has_apache_leader { self.zab.committed() } else { Zxid::ZERO };
         self.incoming.on_synchronized(fuzzy_until);
         if !self.is_replaying() {
-            self.finish_replay(now, outputs);
+            self.finish_replay(outputs);
         }
     }
 
@@ -27,10 +27,9 @@ impl Replica {
         matches!(self.role, Role::Learner(_)) && self.applied() < self.incoming.fuzzy_until()
     }
 
-    /// Replaces a snapshot that lacked an ACL, which the previous release cannot load.
-    pub(super) fn finish_replay(&mut self, now: Now, outputs: &mut Vec<Output>) {
-        let Some(paths) = self.tree.write().take_unknown_acls() else { return };
-        self.request_snapshot(now, outputs);
+    /// Reports the znodes whose ACL the replay has not brought.
+    pub(super) fn finish_replay(&mut self, outputs: &mut Vec<Output>) {
+        let paths = self.tree.write().take_unknown_acls().unwrap_or_default();
         if !paths.is_empty() {
             outputs.push(Output::Report(Report::UnknownAcls { paths }));
         }

@@ -1,7 +1,7 @@
 //! Tests a learner that gets a snapshot which contains later transactions.
 
 use bytes::{Bytes, BytesMut};
-use replica::{Input, LogTask, Mode, Output, PeerMessage, Report};
+use replica::{Input, Mode, Output, PeerMessage, Report};
 use testkit::{Random, txns};
 use tree::DataTree;
 use zab::{Epoch, Membership, Message, ServerId, Zxid};
@@ -68,7 +68,7 @@ fn learner_takes_no_client_until_the_replay_ends() {
 }
 
 #[test]
-fn acl_that_no_transaction_has_is_reported_and_saved_in_a_new_snapshot() {
+fn acl_that_no_transaction_has_is_reported() {
     let mut bytes = BytesMut::from(&txns::write_tree(&txns::empty_tree())[..]);
     // The root is the first znode, and its ACL number is -1.
     let root = bytes.windows(8).position(|number| number == [0xff; 8]).unwrap();
@@ -80,5 +80,4 @@ fn acl_that_no_transaction_has_is_reported_and_saved_in_a_new_snapshot() {
         _ => false,
     };
     assert!(core.outputs.iter().any(is_report));
-    assert!(core.outputs.iter().any(|it| matches!(it, Output::Log(LogTask::TakeSnapshot { .. }))));
 }

@@ -104,7 +104,7 @@ fn power_cut_leaves_the_old_history_or_the_received_one() {
 }
 
 #[test]
-fn received_snapshot_that_lacks_an_acl_is_written_from_its_tree() {
+fn received_snapshot_that_lacks_an_acl_loads_again() {
     let mut bytes = txns::write_tree(&tree_with(5)).to_vec();
     // The root is the first znode, and its ACL number is -1.
     let root = bytes.windows(8).position(|number| number == [0xff; 8]).unwrap();
@@ -116,6 +116,6 @@ fn received_snapshot_that_lacks_an_acl_is_written_from_its_tree() {
     store.install_snapshot(ZXID, &tree.freeze()).unwrap();
     assert!(!file.is_pending());
     let mut found = open(&disk.after_crash(Unsynced::Lost)).1.tree;
-    assert_eq!(found.take_unknown_acls(), None);
+    assert_eq!(found.take_unknown_acls().unwrap(), ["/"]);
     assert_eq!(found.acl(found.get("/").unwrap()), tree.acl(tree.get("/").unwrap()));
 }

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use kube::core::{Selector, SelectorExt as _};
 use planner::model::drift::quantity;
+use planner::model::release::Release;
 use planner::names;
 use serde_json::{Value, json};
 
@@ -17,9 +18,6 @@ use super::settings::{self, JAAS_DIRECTORY};
 use super::source::{Source, WithSpec, containers, items, name, namespace, refusal};
 use super::{bootstrap, places};
 
-/// The oldest operator that can move a source in. An older one may ignore `fromVolume`, or promote
-/// a standby while a source with weights has a quorum.
-const OPERATOR_VERSION_MIN: (u32, u32) = (0, 9);
 /// The four-letter words that probes and monitoring use, and those that show sessions and paths or
 /// change the server.
 const CARRIED_WORDS: &str = "ruok,mntr,srvr,stat,conf,isro";
@@ -144,14 +142,13 @@ fn check_operator(source: &Source, field: &str) -> Result<Option<String>> {
         is_watched = true;
         let tag = container.image.as_ref().and_then(|it| it.split('@').next()?.rsplit(':').next());
         let label = operator.labels().get("app.kubernetes.io/version").map(String::as_str);
-        let known = [tag, label].into_iter().flatten().find_map(|version| {
-            let mut numbers = version.trim_start_matches('v').split('.').map(|it| it.parse().ok());
-            Some((version, (numbers.next()??, numbers.next()??)))
-        });
-        if let Some((version, _)) = known.filter(|(_, numbers)| *numbers < OPERATOR_VERSION_MIN) {
+        let mut versions = [tag, label].into_iter().flatten();
+        let known = versions.find_map(|it| Some((it, Release::parse(it.trim_start_matches('v'))?)));
+        // An older operator may ignore `fromVolume`, or promote a standby too early.
+        if let Some((version, _)) = known.filter(|it| it.1 < Release::OLDEST_SUPPORTED) {
             return Err(refusal(format!(
                 "the operator {}/{} has version {version}, so the new ensemble could lack the \
-                 source's data. Upgrade the operator with its CRDs to 0.9.0 first",
+                 source's data. Upgrade the operator with its CRDs first",
                 namespace(operator),
                 name(operator)
             )));

@@ -116,12 +116,10 @@ fn problem(server: &Server, key: &str, value: &str, is_ensemble: bool) -> Option
             "the source accepts only clients in its own pod"
         }
         "sslQuorum" if is_on && is_ensemble => {
-            "the standby needs a certificate. Add spec.bootstrap.fromZooKeeper.tls to the manifest, \
-             and under the operator 0.9.0 also spec.tls"
+            "the standby needs a certificate. Add spec.bootstrap.fromZooKeeper.tls to the manifest"
         }
         "quorum.auth.serverRequireSasl" if is_on && is_ensemble => {
-            "the standby needs a login. Add spec.bootstrap.fromZooKeeper.sasl to the manifest, and \
-             under the operator 0.9.0 also spec.tls"
+            "the standby needs a login. Add spec.bootstrap.fromZooKeeper.sasl to the manifest"
         }
         "emulate353TTLNodes" if is_on => "it is not supported",
         "letAnySaslUserDoX" | "oraclePath" => "it is not supported",

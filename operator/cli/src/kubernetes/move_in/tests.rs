@@ -131,7 +131,7 @@ impl Layout {
             applications: Vec::new(),
             pravega_operators: Vec::new(),
             schema: json!({ "properties": { "spec": { "properties": { "bootstrap": fields } } } }),
-            operators: vec![operator("zab-operator:0.9.0", "shop")],
+            operators: vec![operator("zab-operator:0.10.0", "shop")],
             services: vec![service("zk", "10.0.0.1"), service("zk-headless", "None")],
             claims: vec![claim("data-zk-0", "8Gi"), claim("log-zk-0", "2Gi")],
             policies: Vec::new(),
@@ -415,7 +415,7 @@ fn crd_or_operator_that_would_start_empty_is_refused() {
         ("host:5000/zab-operator:0.8.0", "a,shop", true),
         ("zab-operator@sha256:12", "shop", true),
         ("zab-operator:0.8.0", "other", false),
-        ("zab-operator:0.9.0", "shop", false),
+        ("zab-operator:0.9.0", "shop", true),
         ("zab-operator:v0.10.0-rc.1@sha256:12", "shop", false),
     ] {
         for members in ["", THREE] {
@@ -423,7 +423,7 @@ fn crd_or_operator_that_would_start_empty_is_refused() {
             let source = Source { operators, ..Layout::new(members, "").source() };
             let error = output(&source, &[]).err().map(|error| error.to_string());
             assert_eq!(error.is_some(), is_refused, "{image}");
-            assert!(error.is_none_or(|error| error.ends_with("to 0.9.0 first")), "{image}");
+            assert!(error.is_none_or(|error| error.ends_with("its CRDs first")), "{image}");
         }
     }
     let mut source = Layout::new("", "").source();

@@ -114,7 +114,7 @@ fn plan_larger_zone(
 fn fast_zones<'a>(context: &PlanContext<'a>, leader_view: &LeaderView) -> BTreeSet<&'a String> {
     let voters = context.servers.iter().filter(|it| leader_view.voters.contains(&it.member.id));
     let commits_early =
-        |voter: &Server| voter.report.as_ref().is_some_and(|it| it.runs(Release::EARLY_COMMIT));
+        |voter: &Server| voter.report.as_ref().is_some_and(|it| it.runs(Release::OLDEST_SUPPORTED));
     if context.desired.sites.are_set() || !voters.clone().all(commits_early) {
         return BTreeSet::new();
     }

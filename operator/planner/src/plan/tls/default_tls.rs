@@ -203,8 +203,9 @@ fn is_rolled_out(desired: &Desired, inventory: &Inventory, last_good: &LastGood)
         })
 }
 
+/// Older servers support TLS too, but an upgrade of the operator alone must restart no server.
 fn is_up_on_new_version(server: &Server) -> bool {
-    server.is_up() && server.report.as_ref().is_some_and(|it| it.runs(Release::DEFAULT_TLS))
+    server.is_up() && server.report.as_ref().is_some_and(|it| it.runs(Release::OLDEST_SUPPORTED))
 }
 
 /// Whether a leader has more learners than the ensemble has other servers.

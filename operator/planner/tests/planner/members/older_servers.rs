@@ -9,8 +9,8 @@ use crate::manifests::connection::run;
 use crate::world::World;
 use crate::world::tls::turned_off;
 
-const OLDER: &str = "0.8.0";
-const SUPPORTED: &str = "0.9.0";
+const OLDER: &str = "0.9.0";
+const SUPPORTED: &str = "0.10.0";
 
 fn running(version: &str) -> World {
     let mut world = World::new(json!({ "replicas": 3, "version": version, "tls": turned_off() }));

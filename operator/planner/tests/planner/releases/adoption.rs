@@ -34,7 +34,7 @@ fn is_reported_as_older(fixture: &Fixture) -> bool {
     let update = conditions.iter().find(|it| it.type_ == "UpdateAvailable").unwrap();
     update.status == "True"
         && update.reason == "OlderServer"
-        && update.message.contains("Upgrade to 0.9.0 first")
+        && update.message.contains("Upgrade to 0.10.0 first")
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn adoption_restarts_no_server_and_keeps_the_revision_and_the_image_defaults() {
 }
 
 #[test]
-fn releases_before_0_9_are_reported_as_older_servers() {
-    let supported = releases::since("4042395");
+fn releases_before_0_10_are_reported_as_older_servers() {
+    let supported = releases::since("cbadb08");
     for release in releases::all() {
         let mut fixture = Fixture::load(release, "zoned");
         fixture.settle();
