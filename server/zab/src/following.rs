@@ -121,6 +121,22 @@ struct Common {
     comparison: Comparison,
 }
 
+/// What a learner wants in place of its leader's plan. Each has the last zxid to keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Request {
+    /// That transaction once more, which proves the leader's history. A snapshot does too.
+    Repetition(Zxid),
+    /// A snapshot that reaches at least that zxid.
+    Snapshot(Zxid),
+}
+
+impl Request {
+    fn kept(self) -> Zxid {
+        let (Self::Repetition(kept) | Self::Snapshot(kept)) = self;
+        kept
+    }
+}
+
 /// The role of a follower or observer.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Following {
@@ -154,11 +170,8 @@ pub(crate) struct Following {
     /// Whether the leader disconnected after committing a reconfiguration that is not delivered
     /// yet.
     leader_disconnected: bool,
-    /// The last zxid to keep, after a TRUNC or DIFF that the learner cannot perform or verify. It
-    /// then needs a snapshot that reaches at least this zxid.
-    needs_snapshot: Option<Zxid>,
-    /// The transaction that the leader may send again instead of that snapshot.
-    repeats: Option<Zxid>,
+    /// What the learner has asked for, after a TRUNC or DIFF that it cannot perform or verify.
+    request: Option<Request>,
     /// Whether the snapshot on this link has the same znodes as this server.
     pub(crate) has_equal_snapshot: bool,
     /// Whether the leader on this link has this server's ensemble id.
@@ -196,8 +209,7 @@ impl Following {
             offered: None,
             successor: None,
             leader_disconnected: false,
-            needs_snapshot: None,
-            repeats: None,
+            request: None,
             has_equal_snapshot: false,
             affiliation: Affiliation::Unknown,
             common: None,
@@ -387,7 +399,7 @@ impl Following {
         message: Message,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
-        if let Some(kept) = self.repeats
+        if let Some(Request::Repetition(kept)) = self.request
             && matches!(self.stage, Stage::Receiving { .. })
         {
             return self.on_repetition(server, kept, &message, outputs);

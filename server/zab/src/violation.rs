@@ -101,7 +101,7 @@ impl fmt::Display for LeaderViolation {
             ),
             Self::OtherServer => f.write_str(
                 "the server at the leader's address lacks the leader's ensemble id; the address \
-                 may be outdated. If the leader runs an older zab-server, upgrade to 0.9.0 first",
+                 may be outdated",
             ),
             Self::OtherTransaction { zxid } => {
                 write!(f, "the leader's transaction {zxid} differs from this server's")

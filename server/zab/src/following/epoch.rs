@@ -1,6 +1,6 @@
 //! Handles LEADERINFO and NEWLEADER, with which a learner promises to an epoch and then adopts it.
 
-use super::{Following, PacketResult, PromiseCounts, Stage, UpToDate};
+use super::{Following, PacketResult, PromiseCounts, Request, Stage, UpToDate};
 use crate::durable::Durable;
 use crate::io::Output;
 use crate::message::Message;
@@ -72,12 +72,12 @@ impl Following {
         );
         // Only a promise that does not count may report less than the vote did.
         if counts {
-            self.repeats = None;
+            self.request = self.request.map(|request| Request::Snapshot(request.kept()));
         }
-        let last = match self.repeats {
-            Some(kept) => Zxid(kept.0 - 1),
-            None if self.needs_snapshot.is_some() && !counts => NO_HISTORY,
-            None => server.reported_summary().last,
+        let last = match self.request {
+            Some(Request::Repetition(kept)) => Zxid(kept.0 - 1),
+            Some(Request::Snapshot(_)) if !counts => NO_HISTORY,
+            _ => server.reported_summary().last,
         };
         self.stage = Stage::AwaitingPlan;
         send(self.link, Message::AckEpoch { current, last }, outputs);

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{Common, Comparison, DIAL_PAUSE_MS, Following, PacketResult, Stage};
+use super::{Common, Comparison, DIAL_PAUSE_MS, Following, PacketResult, Request, Stage};
 use crate::capabilities::Capabilities;
 use crate::io::{Output, SetAside};
 use crate::message::Affiliation;
@@ -77,11 +77,11 @@ impl Following {
 
     pub(super) fn on_diff(&mut self, server: &Server, outputs: &mut Vec<Output>) -> PacketResult {
         self.on_plan()?;
-        if self.repeats.is_some() {
+        if let Some(Request::Repetition(_)) = self.request {
             return Ok(());
         }
         if self.must_dispose(server) {
-            return self.request_snapshot("DIFF", Zxid::ZERO, outputs);
+            return self.reconnect_for(Request::Snapshot(Zxid::ZERO), "DIFF", outputs);
         }
         let last = server.log.last();
         // Apache ZooKeeper may have to prove its history with a snapshot. That would slow down a
@@ -92,7 +92,7 @@ impl Following {
         let ends_in_both_snapshots =
             self.common == Some(Common { zxid: last, comparison: Comparison::BothInSnapshots });
         let is_accepted = self.is_leader_proven() || ends_in_both_snapshots || !needs_proof;
-        if is_accepted && self.needs_snapshot.is_none() {
+        if is_accepted && self.request.is_none() {
             return Ok(());
         }
         // The log may end with the start of an epoch, which the leader's snapshot need not reach.
@@ -108,25 +108,26 @@ impl Following {
         kept: Zxid,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
-        let can_repeat = self.needs_snapshot.is_none()
-            && !self.capabilities.contains(Capabilities::HISTORY_CHECK)
+        let can_repeat = !self.capabilities.contains(Capabilities::HISTORY_CHECK)
             && server.log.header(kept).is_some();
-        self.repeats = can_repeat.then_some(kept);
-        self.request_snapshot(packet, kept, outputs)
+        let request = if can_repeat { Request::Repetition(kept) } else { Request::Snapshot(kept) };
+        self.reconnect_for(request, packet, outputs)
     }
 
-    /// Reconnects to the same leader, which already has this server's promise, and requests a
-    /// snapshot that reaches `kept`.
-    pub(super) fn request_snapshot(
+    /// Reconnects to the same leader, which already has this server's promise.
+    pub(super) fn reconnect_for(
         &mut self,
+        request: Request,
         packet: &'static str,
-        kept: Zxid,
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
-        if self.needs_snapshot.replace(kept).is_some() {
+        if self.request.replace(request).is_some() {
             return Err(LeaderViolation::NeedsSnapshot { packet });
         }
-        let wanted = if self.repeats.is_some() { "that transaction" } else { "a snapshot" };
+        let (wanted, kept) = match request {
+            Request::Repetition(kept) => ("that transaction", kept),
+            Request::Snapshot(kept) => ("a snapshot", kept),
+        };
         let reason = format!("cannot use {packet} at {kept}; reconnecting to request {wanted}");
         close(self.link, reason, outputs);
         self.stage = Stage::Pausing { until: self.last_received_at.plus(DIAL_PAUSE_MS) };
@@ -152,10 +153,10 @@ impl Following {
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
         self.on_plan()?;
-        if let Some(kept) = self.repeats.take() {
+        if let Some(Request::Repetition(kept)) = self.request {
             // The leader no longer has the transaction that it was asked to repeat.
-            self.needs_snapshot = None;
-            return self.request_snapshot("TRUNC", kept.min(to), outputs);
+            self.request = None;
+            return self.reconnect_for(Request::Snapshot(kept.min(to)), "TRUNC", outputs);
         }
         let last = server.log.last();
         let committed = server.log.committed();
@@ -163,7 +164,7 @@ impl Following {
             return Err(LeaderViolation::TruncOutOfRange { to, committed, last });
         }
         if self.must_dispose(server) {
-            return self.request_snapshot("TRUNC", Zxid::ZERO, outputs);
+            return self.reconnect_for(Request::Snapshot(Zxid::ZERO), "TRUNC", outputs);
         }
         if to < committed && self.may_lack_writes(server, to) && !server.may_discard_committed() {
             return Err(LeaderViolation::LosesCommitted { after: to, committed });
@@ -178,7 +179,7 @@ impl Following {
         // none either if a leader sent a snapshot and never committed it.
         let is_possible = to >= committed && server.log.newest_up_to(to) == Some(to);
         if !is_possible {
-            return self.request_snapshot("TRUNC", to, outputs);
+            return self.reconnect_for(Request::Snapshot(to), "TRUNC", outputs);
         }
         if needs_proof && !self.is_leader_proven() {
             return self.request_proof(server, "TRUNC", to, outputs);
@@ -205,7 +206,8 @@ impl Following {
         outputs: &mut Vec<Output>,
     ) -> PacketResult {
         self.on_plan()?;
-        self.repeats = None;
+        let required = self.request.map(Request::kept);
+        self.request = required.map(Request::Snapshot);
         let committed = server.log.committed();
         if to.epoch() > self.epoch || to < Zxid::ZERO {
             return Err(LeaderViolation::SnapOutOfRange { to, committed });
@@ -213,7 +215,7 @@ impl Following {
         // The start of an epoch is no transaction, so no leader lacks it.
         let is_epoch_start = committed > Zxid::ZERO && committed.counter() == 0;
         let compared = self.common.map(|common| common.zxid);
-        let common = match self.needs_snapshot.or(compared) {
+        let common = match required.or(compared) {
             Some(kept) if !is_epoch_start => kept.min(to),
             _ => to,
         };
@@ -221,7 +223,7 @@ impl Following {
         if common < committed && may_lack_writes && !server.may_discard_committed() {
             return Err(LeaderViolation::LosesCommitted { after: common, committed });
         }
-        if let Some(required) = self.needs_snapshot
+        if let Some(required) = required
             && to < required
         {
             // A commit up to that zxid may rely on this server's copy, so the copy must be kept.

@@ -4,7 +4,7 @@
 //! and reports 1:8, so that the leader sends 1:9 again. If that is the same transaction, and the
 //! leader has committed it, the learner needs no snapshot.
 
-use super::{Common, Comparison, Following, PacketResult};
+use super::{Common, Comparison, Following, PacketResult, Request};
 use crate::io::Output;
 use crate::log_view::header_of;
 use crate::message::Message;
@@ -33,11 +33,10 @@ impl Following {
             Message::Ping { .. } => return Ok(()),
             other => *other == Message::Commit { zxid: kept },
         };
-        self.repeats = None;
-        self.needs_snapshot = None;
+        self.request = None;
         let is_same = self.common == Some(Common { zxid: kept, comparison: Comparison::Equal });
         if !is_committed || !is_same {
-            return self.request_snapshot("DIFF", kept, outputs);
+            return self.reconnect_for(Request::Snapshot(kept), "DIFF", outputs);
         }
         self.truncate(server, kept, outputs);
         Ok(())
