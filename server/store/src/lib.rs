@@ -24,8 +24,14 @@
 //! dataDir/version-2/zab-restoring        marks an unfinished `zab restore`
 //! dataDir/version-2/zab-restored         what `zab restore` has restored, until the first id
 //! dataDir/version-2/zab-apache-files     the snapshots and logs that Apache ZooKeeper has left
-//! */version-2/apache-*                   those of them that the server no longer needs
-//! */version-2/repair-backup.<n>          the files that `zab repair` removed or replaced
+//! dataDir/version-2/untrusted            marks a server that started empty, until it synchronizes
+//! dataDir/version-2/zab-setting-aside    marks an unfinished quarantine
+//! dataDir/version-2/zab-incarnation      tells this directory from one that has replaced it
+//! dataDir/version-2/zab-checked          when and where the data was known to be no old copy
+//! dataDir/version-2/zab-outdated-members a configured member list that is known to be outdated
+//! dataLogDir/version-2/zab-owner         the id of the server that wrote a separate log
+//! */version-2/zab.lock                   locked while a server uses the directory
+//! */version-2/apache-*, damaged-*, ...   kept for an administrator; `kept_files` has the names
 //! dataDir/copied-logs.<n>                redundant log files that were also in dataLogDir
 //! ```
 //!
@@ -78,6 +84,7 @@ mod apache_files;
 mod directories;
 pub mod formats;
 
+mod kept_files;
 mod set_aside;
 
 mod empty_snapshot;

@@ -14,6 +14,7 @@ use zab::Zxid;
 use crate::apache_files;
 use crate::error::{Error, Result};
 use crate::files::UNFINISHED_COPY;
+use crate::kept_files::is_kept;
 use crate::log::epoch_boundary::{self, EpochBoundary};
 use crate::log::stray_logs::{self, Comparison};
 use crate::log::{hard_links, log_marker, segment, txn_log};
@@ -332,9 +333,10 @@ pub fn unknown_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
     let mut unknown = Vec::new();
     for entry in directories.iter().filter_map(|it| fs::read_dir(it).ok()).flatten().flatten() {
         let path = entry.path();
-        let is_known = |name: &str| is_store_file(name) || apache_files::is_renamed(name);
-        let is_known = entry.file_name().to_str().is_some_and(is_known);
-        if (!is_known || !path.is_file()) && entry.file_name() != hard_links::INSIDE {
+        let is_known = |name: &str| {
+            (is_store_file(name) && path.is_file()) || is_kept(name) || name == hard_links::INSIDE
+        };
+        if !entry.file_name().to_str().is_some_and(is_known) {
             unknown.push(path);
         }
     }
@@ -446,6 +448,25 @@ fn refuse(path: &Path, what: String) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn documentation_of_the_crate_lists_every_file() {
+        for name in NAMES {
+            assert!(include_str!("../lib.rs").contains(&format!("/version-2/{name} ")), "{name}");
+        }
+    }
+
+    #[test]
+    fn kept_files_are_not_unknown() {
+        let home = tempfile::tempdir().unwrap();
+        let directory = home.path().join(VERSION_DIR);
+        fs::create_dir_all(directory.join("repair-backup.1")).unwrap();
+        for prefix in ["damaged-1.", "replaced-9.", "truncated-9.", "deleted-1.", "apache-", "my-"]
+        {
+            fs::write(directory.join(format!("{prefix}log.1")), "").unwrap();
+        }
+        assert_eq!(unknown_files(home.path(), home.path()), [directory.join("my-log.1")]);
+    }
 
     #[test]
     fn store_files_are_recognized_by_name() {

@@ -3,13 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::directories::{Directories, is_quarantined_file};
-use crate::apache_files::is_renamed;
+use super::directories::Directories;
 use crate::directories::placement::{QUARANTINE_PENDING, QUARANTINED, REPAIRING};
 use crate::disk::Dir;
 use crate::error::{Error, Result};
-use crate::files::BACKUP_PREFIX;
-use crate::set_aside::is_set_aside;
+use crate::kept_files::is_kept;
 
 /// The quarantined files and backup directories of a server.
 #[derive(Debug)]
@@ -29,11 +27,7 @@ impl Backups {
         let mut paths = Vec::new();
         for dir in directories.distinct() {
             for path in entries(directories.path(*dir))? {
-                let name = path.file_name().unwrap_or_default().to_string_lossy();
-                let number = name.strip_prefix(BACKUP_PREFIX).and_then(|it| it.parse::<u64>().ok());
-                let is_kept =
-                    is_quarantined_file(&name) || is_set_aside(&name) || is_renamed(&name);
-                if number.is_some() || is_kept {
+                if is_kept(&path.file_name().unwrap_or_default().to_string_lossy()) {
                     paths.push((path.clone(), bytes(&path)?));
                 }
             }

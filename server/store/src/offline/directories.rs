@@ -12,12 +12,13 @@ use crate::directories::placement::{self, FORMER_MEMBERS, LOCK_NAME, OWNER, VERS
 use crate::directories::volume;
 use crate::disk::Dir;
 use crate::error::{Error, Result};
+use crate::kept_files::is_own_history;
 use crate::log::hard_links::HardLinks;
 use crate::log::log_marker::SECOND_MARKER;
 use crate::log::segment;
 use crate::log::stray_logs::names;
 use crate::recovery::quarantine;
-use crate::set_aside::{is_set_aside, newest_deleted};
+use crate::set_aside::newest_deleted;
 use crate::small_files::members_file::{self, SavedMembers};
 use crate::snapshots::compression::Compression;
 use crate::snapshots::snapshot_file;
@@ -48,7 +49,7 @@ impl FileKind {
             return Ok(Some(Self::Snapshot));
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        Ok(Self::of_name(without_prefix(&name)).map(|(kind, _)| kind))
+        Ok(Self::of_name(quarantine::original_name(&name).unwrap_or(&name)).map(|(kind, _)| kind))
     }
 
     pub(super) fn of_name(name: &str) -> Option<(Self, Zxid)> {
@@ -227,16 +228,5 @@ fn find_files(path: &Path) -> PathBuf {
 /// marker appears only in place of the first.
 fn is_server_file(name: &str) -> bool {
     (placement::is_store_file(name) && ![LOCK_NAME, SECOND_MARKER].contains(&name))
-        || is_quarantined_file(name)
-        || is_set_aside(name)
-}
-
-/// Whether a quarantine gave a file this name.
-pub(super) fn is_quarantined_file(name: &str) -> bool {
-    let original = without_prefix(name);
-    original != name && quarantine::is_history_file(original)
-}
-
-fn without_prefix(name: &str) -> &str {
-    quarantine::PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
+        || is_own_history(name)
 }

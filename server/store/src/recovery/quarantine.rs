@@ -106,6 +106,11 @@ fn read_note_durably(files: &Files, name: &str) -> Result<Option<String>> {
     Ok(Some(String::from_utf8_lossy(&note).trim_end().to_owned()))
 }
 
+/// Returns the rest of a name that starts with the prefix of a quarantine.
+pub(crate) fn original_name(name: &str) -> Option<&str> {
+    PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))
+}
+
 /// Whether a quarantine renames the file.
 pub(crate) fn is_history_file(name: &str) -> bool {
     segment::zxid_of(name).is_some()
