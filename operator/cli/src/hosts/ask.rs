@@ -64,8 +64,7 @@ impl Asker<'_> {
         let all = members.servers().iter().map(|(id, it)| (*id, self.address(it, port)));
         let all = Vec::from_iter(all);
         let find = async |(id, address): &(ServerId, String)| {
-            let is_known = |it: &&Server| it.id.map_or(it.address == *address, |it| it == *id);
-            let mut server = match given.iter().find(is_known) {
+            let mut server = match find_given(&given, *id, address) {
                 Some(server) => server.clone(),
                 None => self.ask(address.clone()).await,
             };
@@ -143,6 +142,12 @@ impl Asker<'_> {
     }
 }
 
+/// Returns the member among the `given` servers. An id is proof, whereas `address` may be a guess.
+fn find_given<'a>(given: &'a [Server], id: ServerId, address: &str) -> Option<&'a Server> {
+    let by_address = || given.iter().find(|it| it.id.is_none() && it.address == address);
+    given.iter().find(|it| it.id == Some(id)).or_else(by_address)
+}
+
 fn split(address: &str) -> (&str, Option<u16>) {
     address.rsplit_once(':').map_or((address, None), |(host, port)| (host, port.parse().ok()))
 }
@@ -154,4 +159,20 @@ pub(crate) async fn http_status(address: &str) -> Result<Status> {
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?;
     let response = client.get(format!("http://{address}{STATUS_PATH}")).send().await?;
     Ok(Status::parse(&response.text().await?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_without_an_id_does_not_hide_the_others_on_its_host() {
+        let given = [(None, "a:1"), (Some(ServerId(2)), "a:2")].map(|(id, address)| Server {
+            id,
+            address: address.to_owned(),
+            answer: Answer::Nothing(String::new()),
+        });
+        let found = [1, 2].map(|id| &find_given(&given, ServerId(id), "a:1").unwrap().address);
+        assert_eq!(found, ["a:1", "a:2"]);
+    }
 }
