@@ -6,13 +6,9 @@ use std::time::Duration;
 use api::limits::{LIMITS_PATH, REQUEST_BYTES_HEADER};
 use client::{Answer, Client, Error, OwnedAcl, Reply, Tls};
 use planner::stored::from_backup_json::REQUEST_BYTES_DEFAULT;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
 /// The lowest `jute.maxbuffer` of zab-server.
 const LIMIT_MIN: u64 = 1024;
-
-/// More than the headers of the server's response.
-const RESPONSE_BYTES_MAX: u64 = 4096;
 
 /// Returns the size of a create, or with an empty `acl` that of a set. `path` is absolute.
 pub(crate) fn request_bytes(path: &str, data: Option<&[u8]>, acl: &[OwnedAcl]) -> u64 {
@@ -77,16 +73,8 @@ impl RequestLimit {
     /// Returns the limit of the session's server. Apache ZooKeeper does not tell it.
     async fn ask(&self) -> Option<u64> {
         let server = self.client.server();
-        let mut socket = client::open_socket(&server, self.tls.as_ref()).await.ok()?;
-        let request = format!("GET {LIMITS_PATH} HTTP/1.1\r\nhost: {server}\r\n\r\n");
-        socket.write_all(request.as_bytes()).await.ok()?;
-        socket.flush().await.ok()?;
-        let mut lines = BufReader::new(socket.take(RESPONSE_BYTES_MAX)).lines();
-        loop {
-            let line = lines.next_line().await.ok()??;
-            if let Some((REQUEST_BYTES_HEADER, value)) = line.split_once(": ") {
-                return value.parse().ok();
-            }
-        }
+        let socket = client::open_socket(&server, self.tls.as_ref()).await.ok()?;
+        let (response, _) = client::http::get(socket, &server, LIMITS_PATH, None).await.ok()?;
+        response.headers().get(REQUEST_BYTES_HEADER)?.to_str().ok()?.parse().ok()
     }
 }

@@ -5,15 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use api::status::{METRICS_PATH, STATUS_PATH, Status};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use http_body_util::{BodyExt, Empty, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::StatusCode;
-use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
 use planner::names::ports;
 use planner::observed::server_report::ServerReport;
-use secrecy::{ExposeSecret as _, SecretString};
+use secrecy::{ExposeSecret, SecretString};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, ToSocketAddrs};
@@ -81,36 +77,20 @@ pub async fn connect(address: impl ToSocketAddrs) -> anyhow::Result<TcpStream> {
 /// # Errors
 /// Fails as [`get`] does.
 pub async fn request(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     host: &str,
     path: &str,
     login: Option<&SecretString>,
 ) -> anyhow::Result<String> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| anyhow!("HTTP handshake failed: {error}"))?;
-    let mut request = hyper::Request::get(path).header(hyper::header::HOST, host);
-    if let Some(login) = login {
-        let basic = format!("Basic {}", STANDARD.encode(login.expose_secret()));
-        request = request.header(hyper::header::AUTHORIZATION, basic);
-    }
-    let request = request.body(Empty::<Bytes>::new())?;
+    let login = login.map(ExposeSecret::expose_secret);
     // Only the outermost of hyper's errors goes into a status, so their causes are dropped.
-    let exchange = async {
-        let response = sender.send_request(request).await.map_err(|error| anyhow!("{error}"))?;
-        let status = response.status();
-        if !status.is_success() {
-            return Err(anyhow::Error::new(StatusError { path: path.to_owned(), status }));
-        }
-        let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
-        let bytes = body.map_err(|error| anyhow!("{error}"))?.to_bytes();
-        String::from_utf8(bytes.to_vec())
-            .map_err(|_| anyhow!("the response of {path} is not UTF-8"))
-    };
-    // The connection is polled here instead of in a task, so that cancelling this future closes it.
-    tokio::pin!(exchange);
-    tokio::select! {
-        body = &mut exchange => body,
-        _ = connection => exchange.await,
+    let started = client::http::get(stream, host, path, login).await;
+    let (response, _connection) = started.map_err(|error| anyhow!("{error}"))?;
+    let status = response.status();
+    if !status.is_success() {
+        return Err(StatusError { path: path.to_owned(), status }.into());
     }
+    let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
+    let bytes = body.map_err(|error| anyhow!("{error}"))?.to_bytes();
+    String::from_utf8(bytes.into()).map_err(|_| anyhow!("the response of {path} is not UTF-8"))
 }

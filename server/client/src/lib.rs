@@ -27,6 +27,7 @@ mod transport;
 mod watches;
 
 mod dialer;
+pub mod http;
 mod options;
 mod probe;
 mod results;

@@ -5,11 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::select_ok;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
+use http_body_util::{BodyExt, Limited};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use planner::names::{POOL_LABEL, ports};
@@ -40,12 +38,11 @@ pub(super) async fn open(api: &ApiServer, pod: &str, port: i32) -> Result<Duplex
 /// Returns the body of an HTTP endpoint of the server in `pod`.
 pub(super) async fn http_get(api: &ApiServer, pod: &str, path: &str) -> Result<String> {
     let exchange = async {
-        let stream = TokioIo::new(open(api, pod, ports::METRICS).await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        tokio::spawn(connection);
-        let request = hyper::Request::get(path).header(hyper::header::HOST, "localhost");
-        let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await;
-        let response = response.with_context(|| format!("no response to {path}"))?;
+        let stream = open(api, pod, ports::METRICS).await?;
+        let started = client::http::get(stream, "localhost", path, None).await;
+        let (response, _connection) = started
+            .map_err(anyhow::Error::from_boxed)
+            .with_context(|| format!("no response to {path}"))?;
         ensure!(response.status().is_success(), "{path} returned {}", response.status());
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| anyhow!("cannot read {path}: {error}"))?.to_bytes();

@@ -3,19 +3,17 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use base64::Engine as _;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
+use client::http::{self, Connection};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::StatusCode;
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue};
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper::header::HeaderMap;
 use secrecy::ExposeSecret as _;
 use store::formats::stream::header;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::types::{Error, Login, ServerInfo, Settings};
+use super::types::{Error, ServerInfo, Settings};
 
 /// The most bytes of an error message that are read from a server.
 const MESSAGE_BYTES_MAX: usize = 4096;
@@ -63,16 +61,6 @@ impl Headers {
             epoch: self.parse(header::EPOCH)?,
             verdict: self.parse(header::VERDICT).ok(),
         })
-    }
-}
-
-/// The task that drives a connection. Dropping it closes the connection.
-#[derive(Debug)]
-struct Connection(JoinHandle<hyper::Result<()>>);
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }
 
@@ -132,21 +120,16 @@ pub(super) async fn get(
 }
 
 async fn exchange(settings: &Settings, address: &str, target: &str) -> Result<Response, Error> {
-    let failed = |why: String| unavailable(address, &why);
-    let mut request = Request::get(target).header(HOST, address);
-    if let Some(login) = &settings.login {
-        request = request.header(AUTHORIZATION, authorization(login));
-    }
-    let request = request.body(Empty::<Bytes>::new()).map_err(|error| failed(error.to_string()))?;
     let socket = client::open_socket(address, settings.tls.as_ref()).await;
-    let socket = socket.map_err(|error| failed(format!("failed to connect: {error}")))?;
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await;
-    let (mut sender, connection) = handshake.map_err(|error| failed(cause(&error)))?;
-    let connection = Connection(tokio::spawn(connection));
-    let (head, incoming) = match sender.send_request(request).await {
-        Ok(response) => response.into_parts(),
-        Err(error) => return Err(explain_no_response(settings, address, &error).await),
+    let socket =
+        socket.map_err(|error| unavailable(address, &format!("failed to connect: {error}")))?;
+    let login = settings.login.as_ref();
+    let login = login.map(|it| format!("{}:{}", it.user, it.password.expose_secret()));
+    let (response, connection) = match http::get(socket, address, target, login.as_deref()).await {
+        Ok(started) => started,
+        Err(error) => return Err(explain_no_response(settings, address, &cause(&*error)).await),
     };
+    let (head, incoming) = response.into_parts();
     let headers = Headers { address: address.to_owned(), values: head.headers };
     if head.status != StatusCode::OK {
         headers.parse::<String>(header::VERSION)?;
@@ -161,14 +144,6 @@ async fn exchange(settings: &Settings, address: &str, target: &str) -> Result<Re
     let (address, timeout) = (address.to_owned(), settings.timeout);
     let body = Body { address, incoming, timeout, deadline: None, _connection: connection };
     Ok(Response { server: headers.server()?, headers, body })
-}
-
-fn authorization(login: &Login) -> HeaderValue {
-    let credentials = format!("{}:{}", login.user, login.password.expose_secret());
-    let encoded = base64::engine::general_purpose::STANDARD.encode(credentials);
-    let mut value = HeaderValue::try_from(format!("Basic {encoded}")).expect("Base64 is ASCII");
-    value.set_sensitive(true);
-    value
 }
 
 async fn refusal(address: &str, status: StatusCode, body: Incoming) -> Error {
@@ -187,7 +162,7 @@ async fn refusal(address: &str, status: StatusCode, body: Incoming) -> Error {
 
 /// Finds out why a server closed the connection. One without backups takes `GET ` for the length
 /// of an oversized frame, but answers a four-letter word.
-async fn explain_no_response(settings: &Settings, address: &str, error: &hyper::Error) -> Error {
+async fn explain_no_response(settings: &Settings, address: &str, cause: &str) -> Error {
     let why = match client::server_summary(address, settings.tls.as_ref()).await.unwrap_or_default()
     {
         answer if answer.contains("-zab-") => {
@@ -204,7 +179,7 @@ async fn explain_no_response(settings: &Settings, address: &str, error: &hyper::
                     "it may refuse this certificate, be stopping, or have too many connections"
                 }
             };
-            let why = format!("the server did not respond ({}); {hint}", cause(error));
+            let why = format!("the server did not respond ({cause}); {hint}");
             return unavailable(address, &why);
         }
     };

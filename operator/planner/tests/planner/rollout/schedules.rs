@@ -101,16 +101,17 @@ fn zone_that_is_not_an_iana_name_keeps_its_meaning_and_gets_a_warning() {
     }
 }
 
-/// Another library says whether a minute matches. Only its search is unreliable.
+/// Compares the search with a test of each minute.
 mod properties {
-    use jiff::tz::{self, Offset, TimeZone};
+    use jiff::civil::DateTime;
+    use jiff::tz::{self, TimeZone};
     use jiff::{SignedDuration, ToSpan as _};
     use proptest::prelude::*;
     use proptest::sample::select;
 
     use super::*;
 
-    /// An item of a field, and the same as a list, which the library reads as a CronJob does.
+    /// An item of a field, and the same as a plain list.
     type Item = (String, String);
 
     fn numbers(min: usize, max: usize, names: &'static str) -> BoxedStrategy<Item> {
@@ -137,9 +138,7 @@ mod properties {
 
     fn field(item: impl Strategy<Value = Item>, any_weight: u32) -> impl Strategy<Value = Item> {
         let list = prop::collection::vec(item, 1..4).prop_map(|items| {
-            let (texts, mut lists): (Vec<_>, Vec<_>) = items.into_iter().unzip();
-            // The library looks for the asterisk only at the start.
-            lists.sort_by_key(|list| list != "*");
+            let (texts, lists): (Vec<_>, Vec<_>) = items.into_iter().unzip();
             (texts.join(","), lists.join(","))
         });
         prop_oneof![any_weight => Just(("*".to_owned(), "*".to_owned())), 4 => list]
@@ -163,18 +162,44 @@ mod properties {
         )
     }
 
+    fn is_day(item: &str, clock: DateTime) -> bool {
+        let last = clock.days_in_month();
+        let Some(day) = item.strip_suffix('W') else { return item == "L" && clock.day() == last };
+        let day: i8 = day.parse().unwrap();
+        let weekday = |day| clock.with().day(day).build().unwrap().weekday().to_monday_one_offset();
+        let nearest = (1..=last).filter(|it| weekday(*it) <= 5).min_by_key(|it| it.abs_diff(day));
+        day <= last && nearest == Some(clock.day())
+    }
+
+    fn is_weekday(item: &str, clock: DateTime) -> bool {
+        let item = item.replace("FRI", "5");
+        let (number, week) = item.split_at(1);
+        let is_in_week = match week.strip_prefix('#') {
+            Some(nth) => nth.parse() == Ok((clock.day() + 6) / 7),
+            None => week.is_empty() || clock.day() + 7 > clock.days_in_month(),
+        };
+        is_in_week && number.parse::<i8>().unwrap() % 7 == clock.weekday().to_sunday_zero_offset()
+    }
+
+    /// Whether a schedule of plain lists has the time `clock`.
+    fn matches(list: &str, clock: DateTime) -> bool {
+        let fields = Vec::from_iter(list.split(' ').map(|it| Vec::from_iter(it.split(','))));
+        let is_any = |field: usize| fields[field].contains(&"*");
+        let has = |field: usize, value: i8| fields[field].iter().any(|it| it.parse() == Ok(value));
+        let day = is_any(2) || has(2, clock.day()) || fields[2].iter().any(|it| is_day(it, clock));
+        let weekday = is_any(4) || fields[4].iter().any(|it| is_weekday(it, clock));
+        let others = [(0, clock.minute()), (1, clock.hour()), (3, clock.month())];
+        others.into_iter().all(|(field, value)| is_any(field) || has(field, value))
+            && if is_any(2) || is_any(4) { day && weekday } else { day || weekday }
+    }
+
     /// Checks `next` against each of the `steps` after `start`, which are whole minutes.
     fn check((text, list): &Item, name: &str, zone: &TimeZone, start: Timestamp, steps: Steps) {
-        let library = cronexpr::parse_crontab(&format!("{list} UTC")).unwrap();
         let mut expected = next(text, name, start);
         for time in start.series(steps.minutes.minutes()).skip(1).take(steps.count) {
-            let clock = zone.to_datetime(time);
-            let matches = library.matches(Offset::UTC.to_timestamp(clock).unwrap()).unwrap();
-            let is_next = expected == Some(time);
-            // The library finds no last day in December.
-            if clock.month() != 12 || !list.contains('L') {
-                assert_eq!(is_next, matches, "{text} in {name} at {time}, not {expected:?}");
-            }
+            let (is_next, matches) =
+                (expected == Some(time), matches(list, zone.to_datetime(time)));
+            assert_eq!(is_next, matches, "{text} in {name} at {time}, not {expected:?}");
             if is_next {
                 expected = next(text, name, time);
             }
