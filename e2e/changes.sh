@@ -5,7 +5,7 @@
 
 passed=$target/passed
 
-harness="e2e/src e2e/workload e2e/java server/testkit"
+harness="e2e/src e2e/workload e2e/clients/java server/testkit"
 # What every stage on Kubernetes installs or applies.
 kubernetes="crds charts e2e/lab docs/examples $harness"
 
@@ -33,7 +33,7 @@ paths_of() { # STAGE
     histories) echo "$(sources_of zab-planner zab-driver) operator/planner" ;;
     restores) echo "$(sources_of zab-server zab-cli) operator/cli/tests/cli/restore" ;;
     chart) echo "charts crds e2e/monitoring e2e/check-chart-upgrades e2e/check-ensemble-chart e2e/check-sidecar e2e/check-install e2e/demo *Dockerfile docs/examples docs/monitoring.md docs/runbooks" ;;
-    interop) echo "$(sources_of zab-server zab-cli) server $harness e2e/kazoo e2e/clickhouse e2e/tests/interop docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/curator/pom.xml" ;;
+    interop) echo "$(sources_of zab-server zab-cli) server $harness e2e/clients/kazoo e2e/clients/clickhouse e2e/tests/interop docs/reference docs/standbys/hosts.md docs/quickstart-server.md e2e/clients/curator/pom.xml" ;;
     previous_zookeeper) echo "$(sources_of zab-server) $harness e2e/tests/interop/*java_ensemble* e2e/tests/interop/*migration*" ;;
     fuzzy_snapshots) echo "$(sources_of zab-server zab-cli) $harness e2e/tests/interop/moving/fuzzy*" ;;
     busy_zookeeper) echo "$(sources_of zab-server zab-cli) $harness e2e/tests/interop/moving" ;;
@@ -41,7 +41,7 @@ paths_of() { # STAGE
     s3) echo "$(sources_of zab-server zab-cli) operator/cli $harness e2e/tests/interop/storage/backup*" ;;
     azure) echo "$(sources_of zab-server zab-cli) server/testkit operator/cli/tests/cli/backup*" ;;
     bench) echo "$(sources_of zab-server zab-bench) $harness" ;;
-    curator) echo "$(sources_of zab-server zab-cli) operator/cli/tests/cli/proxy* $harness e2e/curator e2e/tests/interop/clients/curator* docs/moving/trial.md" ;;
+    curator) echo "$(sources_of zab-server zab-cli) operator/cli/tests/cli/proxy* $harness e2e/clients/curator e2e/tests/interop/clients/curator* docs/moving/trial.md" ;;
     abuse) echo "$(sources_of zab-server) $harness e2e/tests/interop/faults/abuse.rs e2e/tests/interop/faults/leases.rs server/tests/server/start/shards.rs" ;;
     demo) echo "$(sources_of zab-server zab-workload) Makefile e2e/demo e2e/lab e2e/tests/demo $harness" ;;
     fleet) echo "$(sources_of zab-operator) $kubernetes e2e/tests/kubernetes/fleet" ;;
@@ -49,7 +49,7 @@ paths_of() { # STAGE
     installation) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes Makefile e2e/release server/packaging operator/packaging *Dockerfile docs/quickstart-kubernetes.md docs/releases.md README.md e2e/tests/kubernetes/installation" ;;
     swap) echo "$(sources_of zab-server zab-cli) server/packaging e2e/release $kubernetes e2e/tests/kubernetes/installation/swap.rs" ;;
     operator | backup) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes e2e/tests/kubernetes/operator" ;;
-    ordinary_day) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes e2e/sessions e2e/curator/pom.xml e2e/tests/kubernetes/clients" ;;
+    ordinary_day) echo "$(sources_of zab-server zab-operator zab-cli) $kubernetes e2e/clients/sessions e2e/clients/curator/pom.xml e2e/tests/kubernetes/clients" ;;
   esac
 }
 

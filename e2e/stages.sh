@@ -275,8 +275,8 @@ stage_scripts() { # lint the shell, Python, JavaScript and Go code and the GitHu
   go -C e2e/lab/tools vet ./...
   go -C e2e/lab/policies vet ./...
   go -C e2e/porcupine vet ./...
-  go -C e2e/sessions/go vet ./...
-  go vet e2e/resolvers/lookup.go
+  go -C e2e/clients/sessions/go vet ./...
+  go vet e2e/clients/resolvers/lookup.go
 }
 stage_integrations_vet() { # go vet for the programs of the stage integrations, whose first run is too slow for `make check`
   go_for_integrations vet
@@ -605,7 +605,7 @@ stage_integrations() { # Argo CD runs the health check, cert-manager issues cert
   passes=2 test_in_lab operator integrations:: --ignored --test-threads=2 --nocapture
 }
 stage_resolvers() { # glibc, musl, Go and Java look up the host names, with each ndots and each kind of search domain
-  e2e/resolvers/check
+  e2e/clients/resolvers/check
 }
 stage_helm4() { # Helm 4 installs the charts and adopts the CRDs
   local helm

@@ -1,12 +1,12 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache ZooKeeper's published tests, and what they need beside the jars of e2e/java/pom.xml. -->
+<!-- Apache ZooKeeper's published tests, and what they need beside the jars of e2e/clients/java/pom.xml. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent>
     <groupId>dev.zab</groupId>
     <artifactId>zookeeper-for-tests</artifactId>
     <version>1</version>
-    <relativePath>../java</relativePath>
+    <relativePath>../clients/java</relativePath>
   </parent>
   <artifactId>zookeeper-tests</artifactId>
   <dependencies>

@@ -9,10 +9,11 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::scratch::lock_cache_entry;
 
-/// The Apache ZooKeeper version. It must match `e2e/java/pom.xml`.
+/// The Apache ZooKeeper version. It must match `e2e/clients/java/pom.xml`.
 pub const VERSION: &str = "3.10.0";
 
-/// The newest tested release of the previous series. It must match `e2e/java/previous-pom.xml`.
+/// The newest tested release of the previous series. It must match
+/// `e2e/clients/java/previous-pom.xml`.
 pub const PREVIOUS_VERSION: &str = "3.9.7";
 
 /// The last release of each earlier series.
@@ -49,7 +50,7 @@ pub fn jars() -> Result<PathBuf> {
         ensure!(release == "previous", "APACHE_RELEASE: expected `previous`, found {release:?}");
         return release_jars(PREVIOUS_VERSION);
     }
-    jars_of(&format!("zookeeper-{VERSION}"), include_str!("../../java/pom.xml"))
+    jars_of(&format!("zookeeper-{VERSION}"), include_str!("../../clients/java/pom.xml"))
 }
 
 /// Like [`jars`], for another release.
@@ -58,8 +59,8 @@ pub fn jars() -> Result<PathBuf> {
 /// As [`jars`].
 pub fn release_jars(version: &str) -> Result<PathBuf> {
     let pom = match version {
-        PREVIOUS_VERSION => include_str!("../../java/previous-pom.xml").to_owned(),
-        _ => include_str!("../../java/older-pom.xml").replace("VERSION", version),
+        PREVIOUS_VERSION => include_str!("../../clients/java/previous-pom.xml").to_owned(),
+        _ => include_str!("../../clients/java/older-pom.xml").replace("VERSION", version),
     };
     jars_of(&format!("zookeeper-{version}"), &pom)
 }

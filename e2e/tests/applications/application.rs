@@ -1,5 +1,5 @@
-//! Runs a program of `e2e/applications`, and counts what it notices. `Application.java` describes
-//! the lines that it prints.
+//! Runs a program of `e2e/clients/applications`, and counts what it notices. `Application.java`
+//! describes the lines that it prints.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -34,9 +34,9 @@ impl Program {
         Self::compile(&name, &format!("applications/{name}"), class)
     }
 
-    /// Compiles `class` in a `directory` of `e2e`, with the jars of its `pom.xml` if it has one.
+    /// Compiles `class` in a `directory` of `e2e/clients`, with the jars of any `pom.xml` there.
     pub(crate) fn compile(cache_name: &str, directory: &str, class: &'static str) -> Self {
-        let directory = repository().join("e2e").join(directory);
+        let directory = repository().join("e2e/clients").join(directory);
         let classes = Scratch::new("classes").unwrap();
         fs::write(classes.path().join("logback.xml"), java::LOGBACK).unwrap();
         let mut class_path = format!("{}:{}", classes.path().display(), directory.display());
@@ -47,7 +47,7 @@ impl Program {
         let mut javac = process::command("javac");
         javac.args(JVM_OPTIONS.map(|option| format!("-J{option}")));
         javac.args(["-proc:none", "-cp", &class_path, "-d"]).arg(classes.path());
-        javac.arg("-sourcepath").arg(repository().join("e2e/applications"));
+        javac.arg("-sourcepath").arg(repository().join("e2e/clients/applications"));
         assert!(javac.arg(directory.join(format!("{class}.java"))).status().unwrap().success());
         Self { class, class_path, _classes: classes }
     }

@@ -110,7 +110,7 @@ fn curator_uses_a_namespace_and_a_lock_that_was_shared_before_the_scopes() {
 #[test]
 fn kazoo_loses_its_lock_after_its_user_is_deleted() {
     let servers = start(Route::Direct);
-    let script = repository().join("e2e/kazoo/revoked.py").display().to_string();
+    let script = repository().join("e2e/clients/kazoo/revoked.py").display().to_string();
     let lock = format!("{CHROOT}/lock");
     store_users(&servers, true);
     let arguments = [&script, &servers.connect_string(), "_shop.orders:secret", SUPERUSER, &lock];

@@ -58,7 +58,7 @@ pub fn issue_certificates(directory: &Path, curve: Curve) -> Result<(String, Arc
 /// Returns the `zoo.cfg` lines with which Apache ZooKeeper uses BoringSSL, which is faster than the
 /// JDK's TLS. Downloads the library on first use.
 pub(crate) fn boringssl_lines() -> Result<String> {
-    let pom = fs::read_to_string(e2e::repository().join("e2e/java/boringssl-pom.xml"))?;
+    let pom = fs::read_to_string(e2e::repository().join("e2e/clients/java/boringssl-pom.xml"))?;
     let mut jars = Vec::new();
     for file in fs::read_dir(java::jars_of("boringssl", &pom)?)? {
         let path = file?.path();

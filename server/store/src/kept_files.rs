@@ -3,7 +3,7 @@
 //! | Name | Kept by |
 //! |---|---|
 //! | `damaged-N.*` | a quarantine; see `recovery::quarantine` |
-//! | `replaced-*`, `truncated-*`, `deleted-N.*` | a synchronization or a deletion; see `set_aside` |
+//! | `replaced-*`, `truncated-*`, `deleted-N.*` | a leader or a deletion; see `set_aside` |
 //! | `apache-*` | a purge; see `apache_files` |
 //! | `repair-backup.N` | `zab repair` |
 

@@ -1,7 +1,7 @@
 //! Checks the loading of snapshots that Apache ZooKeeper wrote while its tree changed.
 //!
-//! `e2e/java/FuzzySnapshots.java` prints a sequence of cases. Each has the fields of [`Case`] in
-//! their order, with a length of four bytes before each file and each text.
+//! `e2e/clients/java/FuzzySnapshots.java` prints a sequence of cases. Each has the fields of
+//! [`Case`] in their order, with a length of four bytes before each file and each text.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -50,7 +50,7 @@ impl ClickHouse {
         );
         let mut process = Command::new("timeout")
             .args(["--kill-after=5", "600", python])
-            .arg(repository().join("e2e/clickhouse/session.py"))
+            .arg(repository().join("e2e/clients/clickhouse/session.py"))
             .arg(directory.join("clickhouse"))
             .arg(write_file(directory, "clickhouse.xml", config)?)
             .stdin(Stdio::piped())

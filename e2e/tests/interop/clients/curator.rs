@@ -1,5 +1,5 @@
-//! Runs Apache Curator's published tests against zab-server. The adapter in `e2e/curator` starts
-//! zab-server wherever the tests would start Apache ZooKeeper.
+//! Runs Apache Curator's published tests against zab-server. The adapter in `e2e/clients/curator`
+//! starts zab-server wherever the tests would start Apache ZooKeeper.
 
 mod junit;
 

@@ -26,16 +26,16 @@ fn libraries_keep_their_session_after_a_code_that_they_may_not_know() -> Result<
         Ok(Vec::from_iter(output.lines().filter(|line| !line.contains(' '))).join(" "))
     };
     // The last clients of 3.4 cannot connect under Java 14 or later.
-    let pom = include_str!("../../../java/older-pom.xml").replace("VERSION", "3.4.6");
+    let pom = include_str!("../../../clients/java/older-pom.xml").replace("VERSION", "3.4.6");
     let known = "QuotaExceededException QuotaExceededException EphemeralOnLocalSessionException";
     for (jars, expected) in [
         (java::jars()?, known),
         (java::jars_of("zookeeper-3.4.6", &pom)?, &["NullPointerException"; 3].join(" ")),
     ] {
         let jars = format!("{}/*", jars.display());
-        assert_eq!(errors("java", &["-cp", &jars], "e2e/java/ErrorCodes.java")?, expected);
+        assert_eq!(errors("java", &["-cp", &jars], "e2e/clients/java/ErrorCodes.java")?, expected);
     }
-    let kazoo = errors(&python::with_kazoo()?, &[], "e2e/kazoo/error_codes.py")?;
+    let kazoo = errors(&python::with_kazoo()?, &[], "e2e/clients/kazoo/error_codes.py")?;
     assert_eq!(kazoo, "QuotaExceededError QuotaExceededError EphemeralOnLocalSessionError");
     Ok(())
 }

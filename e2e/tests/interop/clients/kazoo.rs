@@ -1,5 +1,5 @@
-//! Runs the Python client kazoo against zab-server: a smoke test (`e2e/kazoo/smoke.py`) and kazoo's
-//! published test suite (`e2e/kazoo/suite.py`).
+//! Runs the Python client kazoo against zab-server: a smoke test (`e2e/clients/kazoo/smoke.py`) and
+//! kazoo's published test suite (`e2e/clients/kazoo/suite.py`).
 
 use std::path::Path;
 use std::time::Duration;
@@ -77,7 +77,8 @@ fn suite(filter: &str) -> Result<String> {
     let python = with_kazoo()?;
     let scratch = Scratch::new("kazoo-suite")?;
     let text = |path: &Path| path.to_str().map(str::to_owned).context("the path is not UTF-8");
-    let (script, server) = (text(&repository().join("e2e/kazoo/suite.py"))?, text(&binary()?)?);
+    let (script, server) =
+        (text(&repository().join("e2e/clients/kazoo/suite.py"))?, text(&binary()?)?);
     // kazoo's tests expect this realm, and these keytabs in the directory `KRB5_TEST_ENV`.
     let kdc = Kdc::start(scratch.path(), "KAZOOTEST.ORG")?;
     kdc.add_principal("zookeeper/127.0.0.1", "server.keytab")?;
@@ -90,7 +91,7 @@ fn suite(filter: &str) -> Result<String> {
 }
 
 fn smoke_test(python: &str, hosts: &str, kill: &[&str]) -> Result<()> {
-    let script = repository().join("e2e/kazoo/smoke.py");
+    let script = repository().join("e2e/clients/kazoo/smoke.py");
     let arguments = [&[script.to_str().context("the path is not UTF-8")?, hosts], kill].concat();
     let output = run(SMOKE_TIMEOUT, python, &arguments)?;
     ensure!(output.ends_with("kazoo: all steps passed\n"), "{output}");

@@ -24,7 +24,8 @@ fn pytest_example_passes() {
 fn junit_example_passes() {
     let scratch = example("java", "ExampleTest.java");
     // Curator's tests need the same jars: the Java client and JUnit.
-    let jars = java::jars_of("curator-5.9.0", include_str!("../../../curator/pom.xml")).unwrap();
+    let jars =
+        java::jars_of("curator-5.9.0", include_str!("../../../clients/curator/pom.xml")).unwrap();
     let class_path = format!(".:{}/*", jars.display());
     fs::write(scratch.path().join("logback.xml"), java::LOGBACK).unwrap();
     run_in(&scratch, &["javac", "-cp", &class_path, "ExampleTest.java"]);

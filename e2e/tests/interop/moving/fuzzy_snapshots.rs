@@ -34,7 +34,7 @@ fn random_cases_give_the_live_tree() -> Result<()> {
             let mut command = Command::new("java");
             command
                 .args(["-cp", &class_path])
-                .arg(repository().join("e2e/java/FuzzySnapshots.java"));
+                .arg(repository().join("e2e/clients/java/FuzzySnapshots.java"));
             let output =
                 command.args([from, BATCH.min(end - from)].map(|it| it.to_string())).output()?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

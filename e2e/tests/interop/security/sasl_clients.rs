@@ -43,7 +43,7 @@ pub(crate) fn java_logins(
         format!("--class-path={}/*", java::jars().unwrap().display()),
     ];
     arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
-    arguments.push(repository().join("e2e/java/Identities.java").display().to_string());
+    arguments.push(repository().join("e2e/clients/java/Identities.java").display().to_string());
     let login =
         |(section, server): &(&str, &Server)| format!("{section}@{}", server.client_address());
     arguments.extend(logins.iter().map(login));
@@ -52,9 +52,9 @@ pub(crate) fn java_logins(
     output.lines().filter_map(|line| line.strip_prefix("result ")).map(str::to_owned).collect()
 }
 
-/// Runs a script in `e2e/kazoo` with more environment variables, and returns its output.
+/// Runs a script in `e2e/clients/kazoo` with more environment variables, and returns its output.
 pub(crate) fn run_script(environment: &[String], script: &str, arguments: &[&str]) -> String {
-    let script = repository().join("e2e/kazoo").join(script).display().to_string();
+    let script = repository().join("e2e/clients/kazoo").join(script).display().to_string();
     let command = [environment, &[with_kazoo().unwrap(), script]].concat();
     let command = command.iter().map(String::as_str).chain(arguments.iter().copied());
     run(CLIENT_TIMEOUT, "env", &Vec::from_iter(command)).unwrap().trim().to_owned()

@@ -1,4 +1,5 @@
-//! The client libraries: builds their programs from `e2e/sessions`, and describes their pods.
+//! The client libraries: builds their programs from `e2e/clients/sessions`, and describes their
+//! pods.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -67,7 +68,7 @@ pub(crate) fn add_sidecar(kubectl: &Kubectl, pod: &mut Value, secret: &str) -> R
 fn programs_are_built() -> Result<()> {
     python::with_kazoo()?;
     std::fs::create_dir_all(PROGRAMS)?;
-    let source = |name| format!("{}/e2e/sessions/{name}", repository().display());
+    let source = |name| format!("{}/e2e/clients/sessions/{name}", repository().display());
     let jars = format!("{}/*:{}/*", java::jars()?.display(), curator_jars()?.display());
     run(BUILD_TIMEOUT, "javac", &["-cp", &jars, "-d", PROGRAMS, &source("Sessions.java")])?;
     let output = format!("-o={PROGRAMS}/go");
@@ -78,7 +79,7 @@ fn programs_are_built() -> Result<()> {
 }
 
 fn curator_jars() -> Result<PathBuf> {
-    java::jars_of("curator-5.9.0", include_str!("../../../curator/pom.xml"))
+    java::jars_of("curator-5.9.0", include_str!("../../../clients/curator/pom.xml"))
 }
 
 fn java(options: &[&str]) -> Result<Value> {
@@ -87,7 +88,7 @@ fn java(options: &[&str]) -> Result<Value> {
     // Applications run with Java's own DNS cache.
     command.retain(|word| !word.starts_with("-Dsun.net.inetaddr."));
     command.push(format!("--class-path={PROGRAMS}:{JARS}/*:{curator}/*"));
-    let rest = ["-Dlogback.configurationFile=/e2e/sessions/logback.xml", "Sessions"];
+    let rest = ["-Dlogback.configurationFile=/e2e/clients/sessions/logback.xml", "Sessions"];
     command.extend(options.iter().chain(&rest).map(|word| (*word).to_owned()));
     Ok(pod(&command, &[PROGRAMS, &curator]))
 }
@@ -102,7 +103,8 @@ fn python() -> Result<Value> {
     };
     // The pod has `/usr` in any case.
     let directories = if prefix == "/usr" { &[packages][..] } else { &[packages, prefix] };
-    let mut pod = pod(&[program, "/e2e/sessions/sessions.py"].map(str::to_owned), directories);
+    let mut pod =
+        pod(&[program, "/e2e/clients/sessions/sessions.py"].map(str::to_owned), directories);
     pod["containers"][0]["env"] = json!([{ "name": "PYTHONPATH", "value": packages }]);
     Ok(pod)
 }

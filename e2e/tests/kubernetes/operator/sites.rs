@@ -228,7 +228,7 @@ fn change_the_primary_site(sites: [&Site<'_>; 3]) -> Result<()> {
 }
 
 fn curator_class_path() -> Result<String> {
-    let jars = java::jars_of("curator-5.9.0", include_str!("../../../curator/pom.xml"))?;
+    let jars = java::jars_of("curator-5.9.0", include_str!("../../../clients/curator/pom.xml"))?;
     Ok(format!("{}/*", jars.display()))
 }
 
@@ -256,7 +256,9 @@ fn curator_keeps_its_session_from_outside_through_a_restart_and_scaling() {
         let scratch = Scratch::new("outside-curator")?;
         let (mut java, stop) = (command("java"), scratch.path().join("stop"));
         java.args(["-cp", &curator_class_path()?]);
-        java.arg(e2e::repository().join("e2e/curator/Outside.java")).arg(&stop).arg(outside()?);
+        java.arg(e2e::repository().join("e2e/clients/curator/Outside.java"))
+            .arg(&stop)
+            .arg(outside()?);
         let mut curator = Process::start(java, &scratch.path().join("log"))?;
         curator.wait_for_line(&["ready"])?;
         for (field, value) in [("config", json!({ "snapCount": "90000" })), ("replicas", json!(5))]

@@ -165,7 +165,7 @@ fn check_java_logins(kubectl: &Kubectl) -> Result<()> {
             "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
             &format!("-Dzookeeper.ssl.trustStore.location={directory}/truststore.p12"),
             &format!("-Dzookeeper.ssl.trustStore.passwordPath={directory}/truststore.password"),
-            &repository().join("e2e/java/Identities.java").display().to_string(),
+            &repository().join("e2e/clients/java/Identities.java").display().to_string(),
             &format!("{section}@{}", entry(kubectl, "a-credentials", "connect-string")?),
         ];
         let output = run(TIMEOUT, "java", &[login, &arguments].concat())?;

@@ -1,5 +1,5 @@
-//! Runs workloads through Apache ZooKeeper's Java client and Curator. `e2e/java/Workloads.java`
-//! measures them, and prints each result as a line of JSON.
+//! Runs workloads through Apache ZooKeeper's Java client and Curator.
+//! `e2e/clients/java/Workloads.java` measures them, and prints each result as a line of JSON.
 //!
 //! One JVM alternates between the servers, so that all of them get the same compiled client.
 
@@ -41,13 +41,14 @@ pub struct ClientRun {
     pub cpu: CpuShares,
 }
 
-/// Returns the command that runs the file `source` of `e2e/java` with the client and Curator.
+/// Returns the command that runs the file `source` of `e2e/clients/java` with the client and
+/// Curator.
 pub(super) fn command(source: &str, directory: &Path) -> Result<Command> {
-    let pom = fs::read_to_string(repository().join("e2e/curator/pom.xml"))?;
+    let pom = fs::read_to_string(repository().join("e2e/clients/curator/pom.xml"))?;
     let (zookeeper, curator) = (java::jars()?, java::jars_of("curator-5.9.0", &pom)?);
     let mut command = java_command(directory)?;
     command.arg("-cp").arg(format!("{}/*:{}/*", zookeeper.display(), curator.display()));
-    command.arg(repository().join("e2e/java").join(source));
+    command.arg(repository().join("e2e/clients/java").join(source));
     Ok(command)
 }
 

@@ -72,7 +72,7 @@ impl Server {
         fs::create_dir_all(directory)?;
         let words = [prefix, &[python.to_owned()]].concat();
         let mut command = process::command(&words[0]);
-        command.args(&words[1..]).arg(repository().join("e2e/clickhouse/keeper.py"));
+        command.args(&words[1..]).arg(repository().join("e2e/clients/clickhouse/keeper.py"));
         command.arg(directory.join("keeper"));
         // The log of an earlier start names another port.
         let log = directory.join("keeper.log");

@@ -79,14 +79,14 @@ impl Writers {
                 let mut command = java_command(directory)?;
                 // The optimizing compiler would compete with the servers for most of a trial.
                 command.arg("-XX:TieredStopAtLevel=1").arg("-cp").arg(java::jars()?.join("*"));
-                command.arg(repository().join("e2e/java/Writers.java"));
+                command.arg(repository().join("e2e/clients/java/Writers.java"));
                 command
             }
             Library::Kazoo => {
                 let python =
                     python::with_kazoo().context(Unavailable("kazoo cannot be installed"))?;
                 let mut command = process::command(python);
-                command.arg(repository().join("e2e/kazoo/writers.py"));
+                command.arg(repository().join("e2e/clients/kazoo/writers.py"));
                 command
             }
         };

@@ -1,5 +1,5 @@
 //! Applications that use Curator and kazoo do not notice 100 elections.
-//! `e2e/curator/Elections.java` and `e2e/kazoo/elections.py` have the checks.
+//! `e2e/clients/curator/Elections.java` and `e2e/clients/kazoo/elections.py` have the checks.
 
 use std::fs;
 
@@ -34,7 +34,7 @@ fn curator_and_kazoo_do_not_notice_100_elections() {
     let (mut curator, mut kazoo) =
         (suite.java(), process::command(e2e::local::python::with_kazoo().unwrap()));
     curator.arg("Elections");
-    kazoo.arg(repository().join("e2e/kazoo/elections.py"));
+    kazoo.arg(repository().join("e2e/clients/kazoo/elections.py"));
     let applications = [("curator", curator), ("kazoo", kazoo)].map(|(name, mut command)| {
         command.arg(&stop).args(SURVIVORS.map(|id| ensemble.address(id)));
         let process = Process::start(command, &ensemble.directory().join(name)).unwrap();

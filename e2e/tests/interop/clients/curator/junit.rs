@@ -83,7 +83,7 @@ impl Suite {
     /// Curator or of the Java client.
     pub(super) fn new(kind: Kind, replaced: &[&str]) -> Result<Self> {
         let scratch = Scratch::new("curator")?;
-        let directory = repository().join("e2e/curator");
+        let directory = repository().join("e2e/clients/curator");
         let jars = java::jars_of("curator-5.9.0", &fs::read_to_string(directory.join("pom.xml"))?)?;
         let all_jars = format!("{}/*", text(&jars)?);
         let classes = scratch.path().join("classes");

@@ -26,7 +26,8 @@ fn upstream_reconfiguration_tests_pass() {
 /// Whether the only failure is a race in `testBasicGetConfig` that does not depend on the server.
 ///
 /// Its last assertion reads a connection string that Curator reorders on another thread. The test
-/// waits for nothing, so `e2e/curator/Timing2.java` cannot remove the race as in the other tests.
+/// waits for nothing, so `e2e/clients/curator/Timing2.java` cannot remove the race as in the other
+/// tests.
 fn differs_only_in_order(report: &Report) -> bool {
     let servers = |label: &str| {
         let (list, _) = report.summary().split_once(label)?.1.split_once('>')?;

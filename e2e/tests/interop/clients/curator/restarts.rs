@@ -1,5 +1,5 @@
 //! What Curator's clients notice of a rolling restart, directly and through `zab proxy`.
-//! `e2e/curator/Latches.java` counts it.
+//! `e2e/clients/curator/Latches.java` counts it.
 
 use std::fs;
 

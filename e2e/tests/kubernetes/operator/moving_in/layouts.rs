@@ -122,7 +122,7 @@ fn use_image_with_volumes(set: &mut Value) -> Result<()> {
 }
 
 pub(super) fn jars_of_3_4() -> Result<PathBuf> {
-    let pom = include_str!("../../../../java/older-pom.xml").replace("VERSION", "3.4.14");
+    let pom = include_str!("../../../../clients/java/older-pom.xml").replace("VERSION", "3.4.14");
     java::jars_of("zookeeper-3.4.14", &pom)
 }
 

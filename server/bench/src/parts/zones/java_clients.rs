@@ -1,5 +1,5 @@
-//! Drives `e2e/java/Zones.java`, which runs one workload of the Java client at each request. One
-//! JVM serves all ensembles and round trips, so it warms up only once.
+//! Drives `e2e/clients/java/Zones.java`, which runs one workload of the Java client at each
+//! request. One JVM serves all ensembles and round trips, so it warms up only once.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -1,5 +1,5 @@
 // The go-zookeeper client of the stage `ordinary_day`.
-module zab.dev/e2e/sessions
+module zab.dev/e2e/clients/sessions
 
 go 1.27.0
 

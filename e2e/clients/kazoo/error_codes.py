@@ -1,4 +1,4 @@
-"""Prints kazoo's errors for the requests of e2e/java/ErrorCodes.java.
+"""Prints kazoo's errors for the requests of e2e/clients/java/ErrorCodes.java.
 
 Usage: error_codes.py HOSTS
 """
