@@ -33,6 +33,15 @@ fn assert_round_trip<T: Serialize + DeserializeOwned>(body: &str, name: &str) {
     assert_keeps(&json!(parsed), &serde_json::from_str::<Value>(body).expect(name), name);
 }
 
+/// Returns a recorded status without the fields that were removed on purpose.
+fn status(body: &str) -> Value {
+    let mut status: Value = serde_json::from_str(body).expect("JSON");
+    for removed in ["last_committed", "stored_users", "user_certificates"] {
+        status.as_object_mut().expect("an object").remove(removed);
+    }
+    status
+}
+
 #[test]
 fn status_of_the_previous_release_is_read() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/releases");
@@ -40,7 +49,7 @@ fn status_of_the_previous_release_is_read() {
     let bodies = fs::read_to_string(releases.join(previous).join("status.jsonl")).unwrap();
     assert_eq!(bodies.lines().count(), 5, "a response for each role");
     for body in bodies.lines() {
-        assert_round_trip::<Status>(body, previous);
+        assert_keeps(&json!(Status::parse(body).unwrap()), &status(body), previous);
     }
 }
 
@@ -48,12 +57,6 @@ fn status_of_the_previous_release_is_read() {
 /// The operator must read such a server's report to say that it is too old.
 #[test]
 fn recorded_bodies_keep_their_fields() {
-    let status = |body: &str| {
-        let mut status: Value = serde_json::from_str(body).unwrap();
-        // That build had a second name for `last_applied`.
-        status.as_object_mut().unwrap().remove("last_committed");
-        status
-    };
     let leader = include_str!("../testdata/leader.json");
     assert_keeps(&json!(Status::parse(leader).unwrap()), &status(leader), "leader");
     assert_round_trip::<api::top::Report>(include_str!("../testdata/top.json"), "top");

@@ -120,7 +120,7 @@ fn open_store(
     repair: &str,
 ) -> anyhow::Result<(Store, store::Recovered)> {
     let process = &config.process;
-    let files = store::placement::unknown_files(&process.data_dir, &process.data_log_dir);
+    let files = store::unknown_files(&process.data_dir, &process.data_log_dir);
     if !files.is_empty() {
         tracing::warn!(?files, "ignoring unknown files in the data directories");
     }

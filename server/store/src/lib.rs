@@ -84,7 +84,6 @@ mod apache_files;
 mod directories;
 pub mod formats;
 
-mod kept_files;
 mod set_aside;
 
 mod empty_snapshot;
@@ -92,6 +91,7 @@ mod maintenance;
 mod recovery;
 
 mod deleted_files;
+mod kept_files;
 
 mod backup;
 mod received_snapshot;
@@ -109,6 +109,7 @@ pub use directories::{contents, placement, provenance, volume};
 pub use disk::{Dir, Disk, File, FileId, LockState};
 pub use empty_snapshot::trust_empty_snapshot;
 pub use error::{ADVICE, Defect, Error, FORGET_COMMAND, Result};
+pub use kept_files::unknown_files;
 pub use log::needed_files::{EMPTIED_WAIT, OPEN_LOGS_MIN, open_logs_max};
 pub use maintenance::retention::SNAPSHOTS_MIN;
 pub use maintenance::spool_file::{SpoolFile, SpoolReader};

@@ -14,10 +14,9 @@ use zab::Zxid;
 use crate::apache_files;
 use crate::error::{Error, Result};
 use crate::files::UNFINISHED_COPY;
-use crate::kept_files::is_kept;
 use crate::log::epoch_boundary::{self, EpochBoundary};
 use crate::log::stray_logs::{self, Comparison};
-use crate::log::{hard_links, log_marker, segment, txn_log};
+use crate::log::{log_marker, segment, txn_log};
 use crate::small_files::{ensemble_file, epoch_file, members_file, passwords_file, start_stamp};
 use crate::snapshots::snapshot_file;
 
@@ -324,29 +323,9 @@ pub fn lacks_log(data_dir: &Path, log_dir: &Path) -> Result<bool> {
     Ok(HistoryFiles::find(&data)?.newest_snapshot() > Some(Zxid::ZERO))
 }
 
-/// Returns the entries of both directories that belong to neither zab-server nor Apache ZooKeeper.
-/// The store leaves them untouched.
-#[must_use]
-pub fn unknown_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
-    let (data, log) = (data_dir.join(VERSION_DIR), log_dir.join(VERSION_DIR));
-    let directories = if is_same(&data, &log) { vec![data] } else { vec![data, log] };
-    let mut unknown = Vec::new();
-    for entry in directories.iter().filter_map(|it| fs::read_dir(it).ok()).flatten().flatten() {
-        let path = entry.path();
-        let is_known = |name: &str| {
-            (is_store_file(name) && path.is_file()) || is_kept(name) || name == hard_links::INSIDE
-        };
-        if !entry.file_name().to_str().is_some_and(is_known) {
-            unknown.push(path);
-        }
-    }
-    // Include snapshot copies that were left next to `version-2`.
-    let left_over =
-        |directory: &Path| Some(directory.join(HistoryFiles::find(directory).ok()?.snapshot?));
-    unknown.extend([data_dir, log_dir].into_iter().filter_map(left_over));
-    unknown.sort();
-    unknown.dedup();
-    unknown
+/// Returns the newest snapshot that is directly in `directory`.
+pub(crate) fn snapshot_in(directory: &Path) -> Option<PathBuf> {
+    Some(directory.join(HistoryFiles::find(directory).ok()?.snapshot?))
 }
 
 /// The newest history file of each kind in one directory.
@@ -454,18 +433,6 @@ mod tests {
         for name in NAMES {
             assert!(include_str!("../lib.rs").contains(&format!("/version-2/{name} ")), "{name}");
         }
-    }
-
-    #[test]
-    fn kept_files_are_not_unknown() {
-        let home = tempfile::tempdir().unwrap();
-        let directory = home.path().join(VERSION_DIR);
-        fs::create_dir_all(directory.join("repair-backup.1")).unwrap();
-        for prefix in ["damaged-1.", "replaced-9.", "truncated-9.", "deleted-1.", "apache-", "my-"]
-        {
-            fs::write(directory.join(format!("{prefix}log.1")), "").unwrap();
-        }
-        assert_eq!(unknown_files(home.path(), home.path()), [directory.join("my-log.1")]);
     }
 
     #[test]

@@ -327,7 +327,7 @@ fn links_are_inside_if_they_cannot_be_beside() {
     fixture.run("rm -f log.100000003");
     fixture.assert_complete();
     let [data, log] = fixture.directories();
-    assert_eq!(store::placement::unknown_files(&data, &log), Vec::<PathBuf>::new());
+    assert_eq!(store::unknown_files(&data, &log), Vec::<PathBuf>::new());
 }
 
 #[test]

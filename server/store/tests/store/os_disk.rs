@@ -277,7 +277,7 @@ fn stray_snapshot_is_refused_only_when_it_is_newer() {
     let copy = data.join("snapshot.14");
     fs::copy(data.join("version-2/snapshot.14"), &copy).unwrap();
     assert_eq!(open(&data, &data).unwrap().1.last, Zxid(0x18));
-    assert_eq!(store::placement::unknown_files(&data, &data), [copy.as_path()]);
+    assert_eq!(store::unknown_files(&data, &data), [copy.as_path()]);
     // A stray snapshot that is newer than all others was probably meant to be loaded.
     fs::rename(&copy, data.join("snapshot.99")).unwrap();
     refused(home.path(), &data, &data, &["found snapshot.99 in this directory", "version-2"]);
