@@ -42,23 +42,25 @@ fn secret_sessions_survive_a_rolling_rollback() -> Result<()> {
     roll_ensemble("rollback", &current, &later, false)
 }
 
-/// ZooKeeper's own snapshot lacks an ACL, so the previous release needs the one that follows it.
+/// ZooKeeper's own snapshot lacks an ACL, and a learner stores it as it came.
 #[test]
 fn previous_release_opens_data_that_came_with_a_fuzzy_snapshot() -> Result<()> {
     let [previous, current, ..] = steps()?;
     let scratch = Scratch::new("upgrade-fuzzy")?;
     let case = Case::recorded("3.10.0")?.swap_remove(0);
     ensure!(case.load()?.take_unknown_acls().is_some(), "the snapshot has every ACL");
-    case.write(&scratch.path().join("data"))?;
     let clients = Clients::new()?;
-    let mut trees = Vec::new();
-    for program in [current, previous] {
-        let mut server = Server::serve(&program, scratch.path(), COMMON_CONFIG)?;
-        server.wait_for_line(&["snapshot written"])?;
-        trees.push(tree_dump::read(&clients, &server.client_address().to_string())?);
-        server.kill()?;
-    }
-    tree_dump::ensure_same(("current", &trees[0]), ("previous", &trees[1]))
+    let read = |program: &Program, scratch: &Scratch| {
+        let mut server = Server::serve(program, scratch.path(), COMMON_CONFIG)?;
+        let tree = tree_dump::read(&clients, &server.client_address().to_string());
+        server.kill().and(tree)
+    };
+    let untouched = Scratch::new("upgrade-fuzzy-untouched")?;
+    [&scratch, &untouched].iter().try_for_each(|it| case.write(&it.path().join("data")))?;
+    let expected = read(&current, &scratch)?;
+    [&scratch, &untouched].iter().try_for_each(|directory| {
+        tree_dump::ensure_same(("current", &expected), ("previous", &read(&previous, directory)?))
+    })
 }
 
 /// Returns the sequence of versions: the previous release and the current server, twice.
