@@ -8,7 +8,7 @@ use crate::ensemble::ServerId;
 use crate::io::Output;
 use crate::message::{Affiliation, Notification};
 use crate::rejoin_backoff::RejoinBackoff;
-use crate::zxid::Zxid;
+use crate::zxid::{Epoch, Zxid};
 
 impl Server {
     /// Records whether a member's latest notification has this server's ensemble id.
@@ -72,8 +72,12 @@ impl Server {
     fn is_foreign(&self, sender: ServerId, theirs: &Configuration) -> bool {
         let own = &self.configurations.current;
         let mut others = theirs.quorum_addresses.iter().filter(|(id, _)| **id != sender);
+        // An interrupted first synchronization leaves only a leader's data, and no ensemble id.
+        let last = self.log.last();
+        let is_unfinished_copy = self.epochs.current == Epoch(0) && last.is_from_ensemble();
         own.version > Zxid::ZERO
-            && self.log.last() > Zxid::ZERO
+            && last > Zxid::ZERO
+            && !is_unfinished_copy
             && others.all(|(id, address)| own.quorum_addresses.get(id) != Some(address))
     }
 }
