@@ -240,6 +240,8 @@ pub(crate) struct Client {
     pub(crate) from_server_at: Time,
     /// The number of writes that were acknowledged since the faults ended.
     pub(crate) acknowledged_since_heal: u64,
+    /// The zxid of the last write that did not fail.
+    pub(crate) last_success: i64,
     /// The number of reconfigurations that were acknowledged since the faults ended.
     pub(crate) changes_since_heal: u64,
     pub(crate) values: u64,
@@ -279,6 +281,7 @@ impl Client {
             to_server_at: 0,
             from_server_at: 0,
             acknowledged_since_heal: 0,
+            last_success: 0,
             changes_since_heal: 0,
             values: 0,
         }

@@ -268,6 +268,7 @@ fn has_recovered(world: &World) -> bool {
     let may_wait = world.profile.has_short_epochs() || world.is_promoted();
     leaders == 1
         && !world.awaits_promotion()
+        && !world.awaits_digest()
         && all_clients_committed(world)
         && (may_wait || world.clients.iter().all(has_reconfigured))
 }

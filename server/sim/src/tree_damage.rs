@@ -59,6 +59,8 @@ impl TreeDamage {
 pub(crate) struct WrongTrees {
     /// The host whose tree is damaged at random times.
     pub(crate) host: Option<usize>,
+    /// The last zxid of that tree when it was last damaged.
+    pub(crate) damaged_at: i64,
     /// The hosts that get this damage whenever they start.
     pub(crate) at_startup: Vec<(usize, TreeDamage)>,
     /// Whether a test has damaged a tree. Its copies outlast the entry in `at_startup`.

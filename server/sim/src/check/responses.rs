@@ -212,6 +212,9 @@ impl Check {
             self.fail("NoReadAhead", message);
         }
         client.written = client.written.max(zxid);
+        if !matches!(response, Response::Error(_)) {
+            client.last_success = zxid;
+        }
         if let (OpCode::Reconfig, Response::Data(..)) = (sent.op, response) {
             client.members_version = Some(zxid);
             client.changes_since_heal += 1;

@@ -40,6 +40,13 @@ impl World {
         }
     }
 
+    /// Whether no write has succeeded since the last random damage. A failed write has no digest,
+    /// so it shows no difference.
+    pub(crate) fn awaits_digest(&self) -> bool {
+        self.wrong_trees.host.is_some()
+            && self.clients.iter().all(|it| it.last_success <= self.wrong_trees.damaged_at)
+    }
+
     pub(crate) fn damage_tree_of(&mut self, host: usize, damage: TreeDamage) {
         if let Some(tree) = self.hosts[host].process.as_ref().map(|it| it.tree.clone()) {
             self.damage_tree(host, &mut tree.write(), damage);
@@ -52,6 +59,7 @@ impl World {
             self.trace.line(self.now, || format!("{} has a wrong {damage:?}", name(host)));
             self.check.coverage.on_fault(&damage);
             self.check.model.damaged_hosts.insert(host);
+            self.wrong_trees.damaged_at = tree.last_zxid();
             damage.apply(tree);
         }
     }

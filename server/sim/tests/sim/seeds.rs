@@ -141,6 +141,8 @@ fn only_damaged_trees_are_judged_wrong_under_random_faults() {
     println!("{count} seeds end with {} servers out of service", sum.wrong_servers);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(sum.wrong_servers > count / 10, "the seeds must end with wrong servers");
+    // Regression: the run ended although every write after the damage had failed.
+    sim::run(62, options).unwrap();
 }
 
 #[test]
