@@ -13,10 +13,6 @@ use crate::network::{Channel, Connection, ElectionChannel, LinkEnd, Segment, Tra
 use crate::profile::{MS, SECOND};
 use crate::trace::Time;
 
-/// Injected bug: the timeout of a snapshot transfer. No transfer takes this long on a link with
-/// unlimited bandwidth.
-const SNAPSHOT_TIMEOUT_US: Time = 31 * MS;
-
 /// The range of the delay from a link's writer to the core, in microseconds.
 const WRITER_US: (Time, Time) = (20, 200);
 
@@ -154,10 +150,9 @@ impl World {
         let links = self.hosts[host].process.as_ref().map(|it| &it.links);
         let Some((connection, side)) = links.and_then(|it| it.get(&link)).copied() else { return };
         let (side, reason) = (1 - side, TimeoutReason::SlowSnapshot);
-        self.schedule(
-            self.now + SNAPSHOT_TIMEOUT_US,
-            Event::LinkTimeout { connection, side, reason },
-        );
+        // No transfer takes this long on a link with unlimited bandwidth.
+        let timeout_us = self.profile.delay_us.1 + self.profile.zone_delay_us + MS;
+        self.schedule(self.now + timeout_us, Event::LinkTimeout { connection, side, reason });
     }
 
     pub(super) fn line_free(&mut self, connection: usize, side: usize) {
