@@ -39,6 +39,10 @@ const ELECTION_SYNCS: u32 = 14;
 /// and its election may end with a faster leader.
 const ADDITIONAL_SYNCS: u32 = 6;
 
+/// The syncs with which a returning follower removes its uncommitted writes. Three truncate the
+/// log, and three start its next file. Apache ZooKeeper truncates without a sync.
+const TRUNCATION_SYNCS: u32 = 6;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Disk {
     Fast,
@@ -107,6 +111,11 @@ impl Cell {
         restarted == Slow && self.disks.contains(&Hung)
     }
 
+    /// Whether the writes wait for a follower that truncates its log on a slow disk.
+    fn needs_slow_truncation(self) -> bool {
+        self.event == Event::Link && self.disks[1] == Slow && self.disks.contains(&Hung)
+    }
+
     /// Returns what explains the pause, if that is long, and whether the outcome is acceptable.
     fn judge(self, outcome: Outcome, apache: Outcome) -> (&'static str, bool) {
         if self.needs_slow_start() {
@@ -117,6 +126,8 @@ impl Cell {
         let pause_max = apache.pause + TOLERANCE;
         let (cause, elections_max, allowance) = if self.may_step_down() && outcome.elections > 0 {
             ("step-down", 1, TOLERANCE + ELECTION_SYNCS * sync)
+        } else if self.needs_slow_truncation() && outcome.pause > pause_max {
+            ("slow truncation", 0, TRUNCATION_SYNCS * sync)
         } else if self.event != Event::Election {
             ("", 0, Duration::ZERO)
         } else if outcome.pause > pause_max {
@@ -209,7 +220,7 @@ fn text(outcome: Option<&Outcome>) -> String {
 }
 
 #[test]
-#[ignore = "takes about a quarter of an hour; run by `make test-long`"]
+#[ignore = "takes about ten minutes; run by `make test-long`"]
 fn sick_disks_cause_at_most_one_election_and_about_the_pause_of_zookeeper() -> Result<()> {
     let cells = cells();
     let compared = Vec::from_iter(cells.iter().copied().filter(|cell| cell.has_majority()));
